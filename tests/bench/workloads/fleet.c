@@ -16,7 +16,6 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,7 +36,7 @@
 
 enum { PRODUCE = 0, FETCH = 1, LIST_OFFSETS = 2, METADATA = 3, INIT_PRODUCER_ID = 22 };
 enum { BROKERS_MAX = 9, IN_FLIGHT_MAX = 5, SAMPLES_MAX = 30000000, REQUEST_BYTES_MAX = 4 << 20, ATTEMPTS_MAX = 600 };
-static const int64_t SECOND = 1000000000;
+static constexpr int64_t SECOND = 1'000'000'000;
 
 typedef struct {
   int id, port;
@@ -57,7 +56,7 @@ typedef struct {
   int socket;
   SSL *tls;
   Broker *broker;
-  // NULL for the consumer.
+  // nullptr for the consumer.
   Producer *producer;
   int in_flight, session_id, session_epoch;
   uint8_t *received;
@@ -77,7 +76,7 @@ static bool is_measuring;
 static uint32_t latencies_us[SAMPLES_MAX];
 static struct { int64_t records, requests, batch_bytes, fetches; } measured;
 
-static void fail(const char *what, long code) {
+[[noreturn]] static void fail(const char *what, long code) {
   fprintf(stderr, "fleet: %s: %ld\n", what, code);
   ERR_print_errors_fp(stderr);
   for (int i = 0; acknowledged_ends && i < partition_count; i++) printf("acknowledged %d %ld\n", i, acknowledged_ends[i]);
@@ -131,7 +130,7 @@ static void begin_request(int key, int version) {
   put_string("fleet");
 }
 
-static void put_one_topic(void) {
+static void put_one_topic() {
   put(1, 4);
   put_string(topic);
 }
@@ -162,7 +161,7 @@ static int64_t get(int bytes) {
   return value;
 }
 
-static void skip_string(void) {
+static void skip_string() {
   int length = get(2);
   skip(length > 0 ? length : 0);
 }
@@ -172,7 +171,7 @@ static void get_no_error(const char *api) {
   if (code) fail(api, code);
 }
 
-static int get_partition(void) {
+static int get_partition() {
   int partition = get(4);
   if (partition < 0 || partition >= partition_count) fail("unknown partition", partition);
   return partition;
@@ -182,7 +181,7 @@ static int get_partition(void) {
 
 static void open_connection(Connection *connection, const char *host, int port) {
   struct addrinfo hints = {.ai_family = AF_INET, .ai_socktype = SOCK_STREAM}, *address;
-  int error = getaddrinfo(host, NULL, &hints, &address), on = 1;
+  int error = getaddrinfo(host, nullptr, &hints, &address), on = 1;
   if (error) fail(gai_strerror(error), error);
   ((struct sockaddr_in *)address->ai_addr)->sin_port = htons(port);
 
@@ -339,7 +338,7 @@ static Producer *new_producer(Connection *bootstrap) {
 
 // The record's value ends with the time when it was due.
 static void put_batch(Producer *producer, int partition, int64_t due) {
-  int64_t timestamp = time(NULL) * 1000LL;
+  int64_t timestamp = time(nullptr) * 1000LL;
   uint8_t *start = writer;
   put(0, 8);   // base offset
   put(0, 4);   // length
@@ -504,7 +503,7 @@ static void run_until(int64_t end, int poller, Connection *producing, int count,
   while (now(CLOCK_MONOTONIC) < end) {
     int64_t wait = rate == 0 ? SECOND / 1000 : produce_due(producing, count, start);
     struct epoll_event events[64];
-    int ready = epoll_pwait2(poller, events, 64, &(struct timespec){wait / SECOND, wait % SECOND}, NULL);
+    int ready = epoll_pwait2(poller, events, 64, &(struct timespec){wait / SECOND, wait % SECOND}, nullptr);
     if (ready < 0 && errno != EINTR) fail("epoll_pwait2", errno);
 
     for (int i = 0; i < ready; i++) {
@@ -517,11 +516,11 @@ static void run_until(int64_t end, int poller, Connection *producing, int count,
 
 static void use_tls(const char *ca_file, const char *identity_file) {
   tls_context = SSL_CTX_new(TLS_client_method());
-  SSL_CTX_set_verify(tls_context, SSL_VERIFY_PEER, NULL);
+  SSL_CTX_set_verify(tls_context, SSL_VERIFY_PEER, nullptr);
   // Or a session ticket would block the thread until the next response.
   SSL_CTX_clear_mode(tls_context, SSL_MODE_AUTO_RETRY);
 
-  if (SSL_CTX_load_verify_locations(tls_context, ca_file, NULL) != 1 ||
+  if (SSL_CTX_load_verify_locations(tls_context, ca_file, nullptr) != 1 ||
       SSL_CTX_use_certificate_chain_file(tls_context, identity_file) != 1 ||
       SSL_CTX_use_PrivateKey_file(tls_context, identity_file, SSL_FILETYPE_PEM) != 1)
     fail("cannot load CA_FILE or IDENTITY_FILE", errno);
@@ -531,7 +530,7 @@ static void use_tls(const char *ca_file, const char *identity_file) {
 static Connection *connect_all(Connection *bootstrap, int producers, int poller) {
   Connection *connections = allocate((producers + 1) * broker_count, sizeof *connections), *next = connections;
   for (int number = 0; number <= producers; number++) {
-    Producer *producer = number < producers ? new_producer(bootstrap) : NULL;
+    Producer *producer = number < producers ? new_producer(bootstrap) : nullptr;
     for (Broker *broker = brokers; broker < brokers + broker_count; broker++, next++) {
       if (broker->partition_count < batches) fail("fewer leaders than BATCHES on broker", broker->id);
       *next = (Connection){.broker = broker, .producer = producer};
@@ -582,7 +581,7 @@ int main(int argc, char **argv) {
   signal(SIGPIPE, SIG_IGN);
   setlinebuf(stdout);
   if (argc == 12) use_tls(argv[10], argv[11]);
-  Connection bootstrap = {0};
+  Connection bootstrap = {};
   open_connection(&bootstrap, argv[1], atoi(argv[2]));
   find_leaders(&bootstrap);
 

@@ -80,7 +80,7 @@ class Fleet:
     def __init__(self, folder: Path) -> None:
         packages.openssl_headers()
         self.program = folder / "fleet"
-        flags = ["-O2", "-march=native", "-Wall", "-Wextra", "-Werror"]
+        flags = ["-std=c23", "-O2", "-march=native", "-Wall", "-Wextra", "-Werror"]
         subprocess.run(["cc", *flags, "-o", self.program, Path(__file__).with_suffix(".c"), "-lssl", "-lcrypto"], check=True)
 
     def until_failure(self, bootstrap: str, row: Row, topic: str) -> subprocess.Popen[str]:

@@ -24,7 +24,7 @@
 enum { NODES_MAX = 3, PAGE = 4096, BUFFER = 8 << 20, JOURNAL = 32 << 20, COPIED_MAX = 32 << 10, SMALL = 256 };
 static int nodes, partitions, batch_bytes, synced;
 static double requests, fetches;
-static _Alignas(PAGE) char buffer[BUFFER];
+static alignas(PAGE) char buffer[BUFFER];
 // Index 0 is the end at the node that leads.
 static int producer[NODES_MAX][2], consumer[NODES_MAX][2], follower[NODES_MAX][NODES_MAX][2];
 
@@ -50,7 +50,7 @@ static void connect_pair(int ends[2]) {
   must(listen(listener, 1), "listen");
   must(getsockname(listener, &address, &length), "getsockname");
   must(connect(ends[1] = socket(AF_INET, SOCK_STREAM, 0), &address, length), "connect");
-  ends[0] = must(accept(listener, NULL, NULL), "accept");
+  ends[0] = must(accept(listener, nullptr, nullptr), "accept");
   for (int end = 0; end < 2; end++) setsockopt(ends[end], IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
   close(listener);
 }
@@ -119,7 +119,7 @@ static void run_node(const char *dir, int own) {
   }
 }
 
-static pid_t start(void) {
+static pid_t start() {
   pid_t child = must(fork(), "fork");
   if (!child) prctl(PR_SET_PDEATHSIG, SIGKILL);
   return child;
@@ -129,7 +129,7 @@ static double cpu(const pid_t *pids) {
   double sum = 0;
   for (int n = 0; n < nodes; n++) {
     clockid_t clock;
-    must(waitpid(pids[n], NULL, WNOHANG) || clock_getcpuclockid(pids[n], &clock) ? -1 : 0, "a node has ended");
+    must(waitpid(pids[n], nullptr, WNOHANG) || clock_getcpuclockid(pids[n], &clock) ? -1 : 0, "a node has ended");
     sum += seconds(clock);
   }
   return sum;

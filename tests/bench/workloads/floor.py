@@ -11,7 +11,7 @@ def measure(row: Row, window: Window, seconds: float, folder: Path) -> float:
     program, settings = folder / "floor", DEFAULTS | row.settings
     if not program.exists():
         source = Path(__file__).with_suffix(".c")
-        subprocess.run(["cc", "-O3", "-Wall", "-Wextra", "-Werror", "-o", program, source], check=True)
+        subprocess.run(["cc", "-std=c23", "-O3", "-Wall", "-Wextra", "-Werror", "-o", program, source], check=True)
     shape = [3 if row.setup == "three" else 1, settings["partitions"], window.requests, window.fetches,
              window.bytes / window.batch_bytes, round(window.batch_bytes), settings.get("topic.flush.messages", 0), seconds]
     return float(subprocess.check_output([program, folder, *map(str, shape)]))
