@@ -51,7 +51,7 @@ def host_tools(triple: str) -> dict[str, str]:
     `cargo zigbuild` does, so that no count would apply. The host's OpenSSL saves compiling one."""
     packages.openssl_headers()
     name = triple.replace("-", "_")
-    return {f"CC_{name}": "cc", f"CXX_{name}": "c++", f"CFLAGS_{name}": "", f"CARGO_TARGET_{name.upper()}_LINKER": "cc",
+    return {f"CC_{name}": "cc", f"CXX_{name}": "c++", f"CARGO_TARGET_{name.upper()}_LINKER": "cc",
             "OPENSSL_NO_VENDOR": "1"}
 
 

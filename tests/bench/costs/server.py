@@ -39,7 +39,7 @@ class Cost:
     cpu_seconds: float = 0
     compiler_seconds: float = 0
 
-    def __add__(self, other: "Cost") -> "Cost":
+    def __add__(self, other: Cost) -> Cost:
         return Cost(self.units + other.units, self.cpu_seconds + other.cpu_seconds, self.compiler_seconds + other.compiler_seconds)
 
     @property
@@ -53,7 +53,7 @@ class Cost:
         return self.compiler_seconds * 1e6 / self.units
 
 
-Runs = AsyncGenerator[Cost, None]
+Runs = AsyncGenerator[Cost]
 
 
 class Server:

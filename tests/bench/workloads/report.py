@@ -12,7 +12,7 @@ from .generator import Window
 from .rows import Row
 
 OURS, FLOOR = "vltava", "floor"
-MATPLOTLIB = "matplotlib==3.10.7"
+MATPLOTLIB = "matplotlib==3.11.2"
 Results = dict[str, Window]
 """By the name of the broker."""
 
@@ -50,7 +50,7 @@ def table(results: list[tuple[Row, Results]]) -> str:
 
 def plot(results: list[tuple[Row, Results]], path: Path) -> None:
     """Latency and CPU against the rate. A cross marks a rate that was not sustained."""
-    folder = CACHE / MATPLOTLIB.replace("==", "-")
+    folder = CACHE / f"{MATPLOTLIB.replace('==', '-')}-{sys.implementation.cache_tag}"
     if not (folder / "matplotlib").exists():
         packages.fetch("pip", sys.executable, "-m", "pip", "install", "-q", "--target", folder, MATPLOTLIB)
     sys.path.insert(0, str(folder))

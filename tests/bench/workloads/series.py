@@ -10,7 +10,6 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 
 from harness.node import binary
 
@@ -25,7 +24,6 @@ QUIET_WAIT_SECONDS = 10
 
 #: Binaries by name; `None` stands for Apache Kafka.
 Programs = dict[str, Path | None]
-T = TypeVar("T")
 
 
 def parse_with_programs(parser: argparse.ArgumentParser) -> argparse.Namespace:
@@ -75,7 +73,7 @@ def await_quiet(running: Sequence[Broker]) -> None:
     print(f"the brokers are NOT QUIET after {QUIET_WAIT_SECONDS} s", file=sys.stderr)
 
 
-def order_turns(items: Sequence[T], run: int) -> list[T]:
+def order_turns[T](items: Sequence[T], run: int) -> list[T]:
     """Every second run reverses the one before, so that each of any two brokers goes first equally often."""
     first = run // 2 % len(items)
     rotated = [*items[first:], *items[:first]]

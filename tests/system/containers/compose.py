@@ -35,7 +35,7 @@ from .engine import Container, Host, Image, Network, Options, in_namespace
 
 Document = dict[str, Any]
 KAFKA = re.compile(r"(^|/)(vltava|kafka(-native)?|cp-kafka|cp-server|cp-enterprise-kafka|confluent-local)([:@]|$)")
-PYYAML = "PyYAML==6.0.3"
+PYYAML = "PyYAML==6.0.5"
 ZOOKEEPER_FROM = "3.9.2"
 PATIENCE = 90
 RECORDS = 20
@@ -43,7 +43,7 @@ RECORDS = 20
 
 def read_yaml(path: Path) -> Document:
     """Scalars stay text, as compose takes `yes` and `9092:9092`."""
-    directory = CACHE / PYYAML
+    directory = CACHE / f"{PYYAML}-{sys.implementation.cache_tag}"
     with packages.lock():
         if not (directory / ".complete").exists():
             packages.fetch("pip", sys.executable, "-m", "pip", "install", "-q", "--upgrade", "--target",

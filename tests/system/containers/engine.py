@@ -14,11 +14,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 from harness.node import until
 
-T = TypeVar("T")
 LIBC = ctypes.CDLL(None, use_errno=True)
 NEW_MOUNTS, NEW_UTS, NEW_NET = 0x20000, 0x4000000, 0x40000000
 READ_ONLY, REMOUNT, BIND, RECURSIVE, PRIVATE, DETACH = 1, 32, 4096, 16384, 1 << 18, 2
@@ -42,13 +40,13 @@ def isolate() -> None:
     mount("none", "/", flags=RECURSIVE | PRIVATE)
 
 
-def in_thread(action: Callable[[], T]) -> T:
+def in_thread[T](action: Callable[[], T]) -> T:
     """Namespaces are changed per thread, and the threads and processes that it starts inherit them."""
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(action).result()
 
 
-def in_namespace(net: Path, action: Callable[[], T]) -> T:
+def in_namespace[T](net: Path, action: Callable[[], T]) -> T:
     def enter() -> T:
         with open(net) as namespace:
             checked(LIBC.setns(namespace.fileno(), NEW_NET), "setns")

@@ -41,7 +41,7 @@ class CheckFailed(Exception):
 
 
 @contextlib.contextmanager
-def create_projects(languages: list[str]) -> Iterator[list["Project"]]:
+def create_projects(languages: list[str]) -> Iterator[list[Project]]:
     # A shell's background job ignores SIGINT, and the programs that get a Ctrl-C would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # Two runs would replace each other's artifacts in the Maven repository of HOME.

@@ -1,7 +1,13 @@
 """The wheel."""
+import shlex
+import sys
+from pathlib import Path
+
 from .project import BROKER_LOG, REPEATS, Project, expect, repeat_cases
 
-PINS = "pytest==9.2.0\npytest-xdist==3.8.0\nconfluent-kafka==2.16.1\nmypy==2.5.0\n"
+PINS = "pytest==9.2.0\npytest-xdist==3.9.0\nconfluent-kafka==2.16.2\nmypy==2.5.0\n"
+#: The oldest release that the wheel supports.
+OLDEST_PYTHON = "3.14"
 RETRY_CASES = "(False, 2), (True, 1)"
 FAILING = """
 def test_fails(vltava):
@@ -29,7 +35,8 @@ time.sleep(600)
 
 def install(project: Project) -> None:
     project.write("pins.txt", PINS)
-    project.run("python3 -m venv venv")
+    # The project's user may not reach this Python through PATH or a link in root's home, and would get the system's.
+    project.run(f"{shlex.quote(str(Path(sys.executable).resolve()))} -m venv venv")
     # pip reads 0 as "do not compile", which saves time.
     project.run(project.examples("sh")[0], PIP_CONSTRAINT="pins.txt", PIP_NO_COMPILE="0")
 
@@ -53,9 +60,10 @@ def interface_under_xdist(project: Project) -> None:
 
 
 def types(project: Project) -> None:
-    project.run("mypy --strict --python-version 3.10 block.py test_cluster.py")
-    project.run("mypy --strict --python-version 3.10 --package vltava_testing")
-    project.run("pip install --no-index --find-links . --python-version 3.10 --no-deps --dry-run --target old vltava-testing")
+    project.run(f"mypy --strict --python-version {OLDEST_PYTHON} block.py test_cluster.py")
+    project.run(f"mypy --strict --python-version {OLDEST_PYTHON} --package vltava_testing")
+    project.run(f"pip install --no-index --find-links . --python-version {OLDEST_PYTHON} --no-deps --dry-run --target old "
+                "vltava-testing")
 
 
 def a_failure_shows_the_log(project: Project) -> None:

@@ -93,7 +93,7 @@ def kcat():
 def python():
     """A Python with the clients of `requirements.txt`."""
     with lock():
-        folder, ready = place("python", "requirements.txt")
+        folder, ready = place(f"python-{sys.implementation.cache_tag}", "requirements.txt")
         if not ready:
             shutil.rmtree(folder, ignore_errors=True)
             fetch("python3 -m venv", sys.executable, "-m", "venv", folder)

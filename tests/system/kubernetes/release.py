@@ -137,7 +137,7 @@ class Release:
             assert not any("FailedPreStopHook" in event for event in pod.events), f"{pod.name}: {pod.events}"
 
     def client(self, bootstrap: str = "", scram: tuple[str, str] | None = None, tls: bool = True,
-               identity: Identity | None = None) -> "Client":
+               identity: Identity | None = None) -> Client:
         settings: Json = {"bootstrap.servers": bootstrap or f"{self.host}:9092", "log_level": 0,
                           "reconnect.backoff.max.ms": 500,
                           "security.protocol": ("SASL_" if scram else "") + ("SSL" if tls else "PLAINTEXT")}

@@ -22,7 +22,7 @@ class Terminal:
             preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))  # noqa: PLW1509
         os.close(descriptor)
 
-    def __enter__(self) -> "Terminal":  # noqa: PYI034
+    def __enter__(self) -> Terminal:  # noqa: PYI034
         return self
 
     def __exit__(self, *_exception: object) -> None:

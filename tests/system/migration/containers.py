@@ -36,7 +36,7 @@ class Broker:
         return subprocess.run(self.command(*words), env=self.variables, text=True, check=False, timeout=TIMEOUT,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
-    def start(self) -> "Broker":
+    def start(self) -> Broker:
         self.log.write_text("")
         self.process = self.lab.spawn(self.command("container"), self.log, env=self.variables)
         return self

@@ -51,7 +51,7 @@ class Mirror:
         line = f"vltava {tool} --list --bootstrap-server {self.target.address}"
         until(lambda: text in self.node.must(line), 30, f"{text} on the copy", pause=0.1)
 
-    def create(self) -> "Mirror":
+    def create(self) -> Mirror:
         for line in self.commands("Start"):
             self.node.must(line)
         self.await_listed("topics", "orders")

@@ -10,19 +10,17 @@ import sys
 import traceback
 from collections.abc import Callable
 from multiprocessing.connection import Connection, Pipe
-from typing import Generic, NoReturn, TypeVar
+from typing import NoReturn
 
 from harness import disk
 from harness.node import NotRun
-
-T = TypeVar("T")
 
 CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x20000000, 0x40000000
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None, use_errno=True)
 
 
-class Isolated(Generic[T]):
+class Isolated[T]:
     """It is readable, for `select`, when it has ended."""
 
     def __init__(self, action: Callable[[], T]) -> None:

@@ -17,7 +17,7 @@ class Violation(Exception):
         super().__init__(f"{kind}: {text}")
         self.kind = kind
 
-    def __reduce__(self) -> tuple[type["Violation"], tuple[str, str]]:
+    def __reduce__(self) -> tuple[type[Violation], tuple[str, str]]:
         return type(self), (self.kind, str(self).removeprefix(f"{self.kind}: "))
 
 
@@ -88,7 +88,7 @@ class Scan(NamedTuple):
 
 @dataclass(eq=False)
 class Partition:
-    topic: "Topic"
+    topic: Topic
     index: int
     #: As last seen, the leader first.
     replicas: list[int]

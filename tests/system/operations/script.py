@@ -93,7 +93,7 @@ class Script:
         return "\n".join([_line("cluster", layout), *map(str, self.calls)]) + "\n"
 
     @classmethod
-    def parse(cls, text: str) -> "Script":
+    def parse(cls, text: str) -> Script:
         layout, calls = Layout(), []
         for line in text.splitlines():
             if not (words := line.partition("#")[0].split()):

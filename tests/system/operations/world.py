@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from harness import probe
 from harness.cluster import Node
@@ -22,8 +22,6 @@ from .deployment import Deployment, Output, run
 from .model import GROUP_ID, Model, Partition, Pending, Topic, Violation
 from .script import Skip
 from .watch import Fences, Pulse
-
-T = TypeVar("T")
 
 #: How long a step tries under a fault before it heals it. Longer than a failover, and than a follower may lag.
 HEAL_AFTER_SECONDS = 6
@@ -93,13 +91,13 @@ class World:
             pulse.start()
             deployment.stack.callback(pulse.close)
 
-    def part(self, kind: Callable[["World"], T]) -> T:
+    def part[T](self, kind: Callable[[World], T]) -> T:
         """The one instance of a class in which a module of steps keeps its state."""
         if kind not in self._parts:
             self._parts[kind] = kind(self)
         return self._parts[kind]
 
-    def has_part(self, kind: Callable[["World"], object]) -> bool:
+    def has_part(self, kind: Callable[[World], object]) -> bool:
         return kind in self._parts
 
     def report(self, violation: Violation) -> None:
@@ -110,7 +108,7 @@ class World:
             self.log(f"known: {violation}")
             self.known.append(violation)
 
-    def insist(self, what: str, attempt: Callable[[], T], heals: bool = True, seconds: float = 0) -> T:
+    def insist[T](self, what: str, attempt: Callable[[], T], heals: bool = True, seconds: float = 0) -> T:
         """Repeats `attempt` while it raises `OSError` or `Pending`."""
         began, pause = time.monotonic(), 0.02
         while True:

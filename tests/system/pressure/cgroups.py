@@ -35,7 +35,7 @@ class Cgroup:
         return not self.path.exists()
 
     @contextmanager
-    def child(self) -> Iterator["Cgroup"]:
+    def child(self) -> Iterator[Cgroup]:
         """Its processes must have ended when the context does."""
         child = Cgroup(self.path / f"vltava-pressure-{token_hex(4)}")
         try:

@@ -7,7 +7,6 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
@@ -32,10 +31,8 @@ SETTINGS = {"default.replication.factor": "3", "min.insync.replicas": "2", "tran
             "socket.listen.backlog.size": "1024"}
 HTTP = build_opener(ProxyHandler({}))
 
-T = TypeVar("T")
 
-
-def retry(action: Callable[[], T], seconds: float = SETUP_SECONDS) -> T:
+def retry[T](action: Callable[[], T], seconds: float = SETUP_SECONDS) -> T:
     deadline = time.monotonic() + seconds
     while True:
         try:
@@ -89,7 +86,7 @@ class Deployment(ABC):
     @abstractmethod
     def log(self, node: int) -> Path: ...
 
-    def as_vltava(self, feature: str) -> "VltavaNodes":
+    def as_vltava(self, feature: str) -> VltavaNodes:
         if not isinstance(self, VltavaNodes):
             raise NotRun(f"Kafka has no built-in {feature}")
         return self

@@ -43,8 +43,6 @@ class Registry:
         self.host = f"127.0.0.1:{free_ports(1)[0]}"
         self.ca = pki.ca.certificate
         self.context = ssl.create_default_context(cafile=self.ca)
-        # The test certificates lack extensions that Python 3.13 and later require.
-        self.context.verify_flags &= ~ssl.VERIFY_X509_STRICT
 
         config = pki.write("yml", json.dumps({
             "version": "0.1",

@@ -12,7 +12,7 @@ def enter_python() -> None:
     """Restarts this program under a Python that has the pinned packages."""
     pins = PROGRAMS / "requirements.txt"
     with lock("registry-python"):
-        folder, ready = place("registry-python", pins)
+        folder, ready = place(f"registry-python-{sys.implementation.cache_tag}", pins)
         if not ready:
             fetch("venv", sys.executable, "-m", "venv", "--clear", folder)
             fetch("pip", folder / "bin/pip", "install", "-q", "--only-binary", ":all:", "-r", pins)

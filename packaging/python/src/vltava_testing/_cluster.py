@@ -1,20 +1,14 @@
-from __future__ import annotations
-
 import os
 import sys
 import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Self
 
 from ._control import Control, milliseconds
 from ._errors import VltavaError
 from ._fault import Fault
-
-if TYPE_CHECKING:
-    # Python 3.10 has no `typing.Self`, and type checkers bring this module themselves.
-    from typing_extensions import Self  # noqa: UP035
 
 #: The clusters of this process, whose logs the pytest plugin adds to a failure.
 running: list[Cluster] = []

@@ -1,6 +1,4 @@
 """The fixtures, which pytest loads through the wheel's entry point."""
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from typing import Any
 
@@ -42,7 +40,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport() -> Generator[None, Any, None]:
+def pytest_runtest_makereport() -> Generator[None, Any]:
     outcome = yield
     report = outcome.get_result()
     if report.failed:

@@ -22,7 +22,7 @@ DOWN = "The schema registry is unavailable"
 
 def install() -> Path:
     """A Python with the serializers."""
-    folder, ready = packages.place("serializers", HERE / "requirements.txt")
+    folder, ready = packages.place(f"serializers-{sys.implementation.cache_tag}", HERE / "requirements.txt")
     python: Path = folder / "bin" / "python"
     if not ready:
         shutil.rmtree(folder, ignore_errors=True)

@@ -118,7 +118,7 @@ class Consumer:
                 self.assigned = self.stage.named(self.response["Assignment"])
         return int(self.response["ErrorCode"])
 
-    def beat(self, **fields: Any) -> "Consumer":
+    def beat(self, **fields: Any) -> Consumer:
         equal(self.send(**fields), NONE, f"the heartbeat of {self.id}")
         return self
 
@@ -126,16 +126,16 @@ class Consumer:
         return self.send(MemberEpoch=0, RebalanceTimeoutMs=60_000, SubscribedTopicNames=self.topics,
                          TopicPartitions=[], **fields)
 
-    def join(self, **fields: Any) -> "Consumer":
+    def join(self, **fields: Any) -> Consumer:
         equal(self.try_join(**fields), NONE, f"the join of {self.id}")
         return self
 
-    def acknowledge(self, owned: Partitions | None = None) -> "Consumer":
+    def acknowledge(self, owned: Partitions | None = None) -> Consumer:
         """Reports that it owns `owned`, by default its assignment."""
         topics = grouped(self.assigned if owned is None else owned).items()
         return self.beat(TopicPartitions=[{"TopicId": name, "Partitions": numbers} for name, numbers in topics])
 
-    def settle(self, count: int, *others: "Consumer") -> "Consumer":
+    def settle(self, count: int, *others: Consumer) -> Consumer:
         """It and `others` reconcile until it has `count` partitions and the group is stable."""
         def stable() -> bool:
             for member in (*others, self):
@@ -175,7 +175,7 @@ class Classic:
             self.id, self.generation = response["MemberId"], response["GenerationId"]
         return self.try_join() if response["ErrorCode"] == MEMBER_ID_REQUIRED else int(response["ErrorCode"])
 
-    def join(self) -> "Classic":
+    def join(self) -> Classic:
         equal(self.try_join(), NONE, "JoinGroup")
         return self
 
@@ -230,7 +230,7 @@ class Streams:
                     for e in response["PartitionsByUserEndpoint"]}
         return int(response["ErrorCode"])
 
-    def beat(self, **fields: Any) -> "Streams":
+    def beat(self, **fields: Any) -> Streams:
         equal(self.send(**fields), NONE, f"the heartbeat of {self.id}")
         return self
 
@@ -239,11 +239,11 @@ class Streams:
                          "ProcessId": self.instance or self.id, "ClientTags": [], **{role: [] for role in self.ROLES}}
         return self.send(**first | fields)
 
-    def join(self, **fields: Any) -> "Streams":
+    def join(self, **fields: Any) -> Streams:
         equal(self.try_join(**fields), NONE, f"the join of {self.id}")
         return self
 
-    def acknowledge(self) -> "Streams":
+    def acknowledge(self) -> Streams:
         return self.beat(**self.tasks)
 
     def held(self, role: str = "ActiveTasks") -> Partitions:
@@ -252,7 +252,7 @@ class Streams:
     def statuses(self) -> list[int]:
         return [status["StatusCode"] for status in self.response["Status"]]
 
-    def settle(self, count: int, *others: "Streams") -> "Streams":
+    def settle(self, count: int, *others: Streams) -> Streams:
         """It and `others` reconcile until it has `count` active tasks and the group is stable."""
         def stable() -> bool:
             for member in (*others, self):

@@ -199,7 +199,7 @@ class Member:
         wanted = {self.client.ids[topic]: rows for topic, rows in partitions.items()}
         self.client.until(f"the assignment {partitions}", lambda: self.heartbeat() and self.assigned == wanted)
 
-    def join(self) -> "Member":
+    def join(self) -> Member:
         stage.equal(self.heartbeat([self.topic])["ErrorCode"], NONE, "joining")
         self.await_assignment({self.topic: [0]})
         return self

@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from clients.reported import wire
 from harness import probe, replicas
@@ -43,9 +42,6 @@ from .workload import (
     retry,
 )
 
-T = TypeVar("T")
-R = TypeVar("R")
-
 #: A batch is served unverified for a second after its append, and the manifest that proves a lost
 #: tail is written once a second.
 SETTLE_SECONDS = 1.5
@@ -62,7 +58,7 @@ SETTINGS = {
 }
 
 
-def parallel(work: Callable[[T], R], items: Iterable[T]) -> list[R]:
+def parallel[T, R](work: Callable[[T], R], items: Iterable[T]) -> list[R]:
     with ThreadPoolExecutor(16) as pool:
         return list(pool.map(work, items))
 

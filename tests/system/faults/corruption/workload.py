@@ -7,7 +7,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from clients.reported import wire
 from harness import probe
@@ -15,7 +15,6 @@ from harness.cluster import Cluster
 
 Event = dict[str, dict[str, Any]]
 Address = tuple[str, int]
-T = TypeVar("T")
 
 TIMEOUT = 30
 INTERNAL_PARTITIONS = 10
@@ -29,7 +28,7 @@ def micros() -> int:
     return time.monotonic_ns() // 1000
 
 
-def retry(attempt: Callable[[], T]) -> T:
+def retry[T](attempt: Callable[[], T]) -> T:
     deadline, pause = time.monotonic() + TIMEOUT, 0.005
     while True:
         try:
