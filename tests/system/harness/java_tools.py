@@ -56,6 +56,7 @@ def _home():
 def _java(classpath, what):
     log4j = ROOT / "scripts" / "peer" / "log4j2-tools.xml"
     return ["java", "-Xmx512M", "-XX:TieredStopAtLevel=1", f"-Dlog4j2.configurationFile=file:{log4j}",
+            "--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow",
             "-cp", classpath, what]
 
 

@@ -13,7 +13,7 @@ def fetch_jars() -> str:
     if not ready:
         packages.fetch(
             "mvn", "mvn", "-B", "-q", "-f", HERE / "pom.xml", f"-DoutputDirectory={directory}",
-            "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies",
+            "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies",
             env={"MAVEN_OPTS": QUICK_START})
         packages.complete(directory)
     return f"{directory}/*"

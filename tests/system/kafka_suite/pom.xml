@@ -82,19 +82,20 @@
     </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-core</artifactId>
-      <version>2.24.3</version>
+      <version>2.26.1</version>
     </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-api</artifactId>
-      <version>2.24.3</version>
+      <version>2.26.1</version>
     </dependency>
     <dependency>
       <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId>
-      <version>2.24.3</version>
+      <version>2.26.1</version>
       <exclusions>
         <exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion>
       </exclusions>
     </dependency>
+    <!-- Kafka's tests are compiled against these lines of JUnit, ApacheDS and mock-oauth2-server. -->
     <dependency>
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId>
       <version>5.14.5</version>
@@ -109,15 +110,19 @@
     </dependency>
     <dependency>
       <groupId>org.mockito</groupId><artifactId>mockito-core</artifactId>
-      <version>5.20.0</version>
+      <version>5.25.0</version>
+    </dependency>
+    <dependency>
+      <groupId>org.objenesis</groupId><artifactId>objenesis</artifactId>
+      <version>3.7</version>
     </dependency>
     <dependency>
       <groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId>
-      <version>1.84</version>
+      <version>1.87</version>
     </dependency>
     <dependency>
       <groupId>org.javassist</groupId><artifactId>javassist</artifactId>
-      <version>3.30.2-GA</version>
+      <version>3.33.0-GA</version>
     </dependency>
     <!-- The Kerberos tests start a KDC of their own. -->
     <dependency>

@@ -1,5 +1,5 @@
 """Runs Apache Kafka's integration tests against $NODE_BINARY or a release build, and compares the
-outcomes with kafka_suite/expected.txt. Needs Java 17, Maven and root.
+outcomes with kafka_suite/expected.txt. Needs Java 25, Maven and root.
 LOG_LEVEL sets the log level of the Java side."""
 
 import argparse

@@ -14,7 +14,7 @@ from security.model import Settings, run, write_properties
 from security.pki import store
 
 from .compare import Snapshot
-from .lab import JAVA, PATIENCE, PEER, Lab, expect, is_listening, jars
+from .lab import PATIENCE, PEER, Lab, expect, is_listening, jars, java_for
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
@@ -92,7 +92,7 @@ class Node:
         return done.stdout
 
     def java(self, version: str, *arguments: object) -> list[str]:
-        return [*JAVA, self.java_option, f"-Dlog4j2.configurationFile={PEER}/log4j2-tools.xml",
+        return [*java_for(version), self.java_option, f"-Dlog4j2.configurationFile={PEER}/log4j2-tools.xml",
                 "-cp", f"{jars(version)}/*", *map(str, arguments)]
 
     def start_kafka(self, version: str) -> None:
@@ -193,7 +193,7 @@ class Cluster:
         until(partial(is_listening, self.zookeeper_port + self.shape.zookeeper_tls), PATIENCE, "ZooKeeper",
               lambda: self.zookeeper_process.poll() is None, 0.05)
 
-    def start_kafka(self) -> "Cluster":
+    def start_kafka(self) -> Cluster:
         """The first start."""
         if self.has_zookeeper:
             self.start_zookeeper()

@@ -16,8 +16,8 @@ from harness.node import ROOT, binary
 from security.pki import LEAF, LOCALHOST, Pki
 
 PEER = ROOT / "scripts" / "peer"
-JAVA = ["java", "-Xmx384M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
-        "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
+JAVA_OPTIONS = ["-Xmx384M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+                "-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
 PATIENCE = 120
 
 
@@ -32,6 +32,15 @@ def jars(version: str) -> Path:
                           capture_output=True, check=False)
     expect(done.returncode == 0, f"no jars of Kafka {version}: {done.stderr[-300:]}")
     return Path(done.stdout.splitlines()[-1]) / "lib"
+
+
+@cache
+def java_for(version: str) -> list[str]:
+    """The start of a command that runs this version of Kafka. An old one needs an older Java."""
+    done = subprocess.run([PEER / "which-java"], env=os.environ | {"KAFKA_VERSION": version}, text=True,
+                          capture_output=True, check=False)
+    expect(done.returncode == 0, done.stderr.strip())
+    return [done.stdout.strip(), *JAVA_OPTIONS]
 
 
 def is_listening(port: int) -> bool:
@@ -95,7 +104,7 @@ class Lab:
     @cached_property
     def jvm(self) -> subprocess.Popen[bytes]:
         classpath = ":".join([f"{jars('4.4.0')}/*", *map(str, jars("2.8.2").glob("zookeeper*.jar"))])
-        command = [*JAVA, f"-Dlog4j2.configurationFile={PEER}/log4j2-tools.xml", "-cp", classpath,
+        command = [*java_for("4.4.0"), f"-Dlog4j2.configurationFile={PEER}/log4j2-tools.xml", "-cp", classpath,
                    str(Path(__file__).with_name("Client.java"))]
         with (self.directory / "client.log").open("wb") as log:
             jvm = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)

@@ -214,7 +214,7 @@ def strimzi(lab: Lab, options: Settings, clients: list[Client]) -> Setup:
     jars, ready = packages.place("strimzi", pom)
     if not ready:
         packages.fetch("mvn", "mvn", "-q", "-f", pom, f"-DoutputDirectory={jars}",
-                       "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies")
+                       "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies")
         packages.complete(jars)
     common = {"oauth.jwks.endpoint.uri": lab.provider.publish({"keys": [lab.provider.key.jwk()]}),
               "oauth.valid.issuer.uri": ISSUER, "unsecuredLoginStringClaim_sub": "unused"}

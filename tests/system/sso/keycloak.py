@@ -15,7 +15,7 @@ from harness.node import free_ports, until
 from .double import CLIENT, SECRET
 from .site import Site
 
-VERSION = "26.0.7"
+VERSION = "26.7.3"
 TOKEN_SECONDS = 20
 USER_ID = "00000000-0000-0000-0000-000000000001"
 

@@ -20,7 +20,7 @@ def plugin_keys(root: Path) -> dict[str, str]:
     jars = CACHE / "aiven-1.0.0"
     if not (jars / ".complete").exists():
         packages.fetch("Maven", "mvn", "-B", "-q", "-f", Path(__file__).with_name("pom.xml"),
-                       "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", "-DincludeScope=runtime",
+                       "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", "-DincludeScope=runtime",
                        "-DexcludeGroupIds=org.apache.kafka,org.slf4j", f"-DoutputDirectory={jars}")
         packages.complete(jars)
     root.mkdir()

@@ -23,7 +23,7 @@ def install() -> None:
     os.environ["KAFKA_HOME_DIR"] = packages.fetch("Apache Kafka", ROOT / "scripts" / "peer" / "resolve").strip()
     if not (PROVIDER / ".complete").exists():
         packages.fetch("Strimzi's provider", "mvn", "-B", "-q", "-f", HERE / "pom.xml", "-DincludeScope=runtime",
-                       "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies",
+                       "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies",
                        "-DexcludeGroupIds=org.apache.kafka,org.slf4j", f"-DoutputDirectory={PROVIDER}")
         packages.complete(PROVIDER)
 

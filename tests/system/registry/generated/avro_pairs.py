@@ -24,7 +24,7 @@ def oracle() -> list[str]:
     folder, ready = packages.place("registry-avro-oracle", HERE / "AvroOracle.java", HERE / "pom.xml")
     if not ready:
         packages.fetch("mvn", "mvn", "-B", "-q", "-f", HERE / "pom.xml", f"-DoutputDirectory={folder}",
-                       "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies")
+                       "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies")
         packages.fetch("javac", "javac", "-proc:none", "-d", folder, "-cp", f"{folder}/*", HERE / "AvroOracle.java")
         packages.complete(folder)
     return ["java", "-Xmx256M", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dfile.encoding=UTF-8",
