@@ -6,7 +6,7 @@
 # BUILDER: what the binary is built in, with Rust, a C and a C++ compiler, perl and make (for OpenSSL),
 # python3 and ca-certificates. `scripts/image` hands in a ready file system in place of that stage
 # (--build-context build=DIR), and a BASE of its own.
-ARG BUILDER=docker.io/library/rust:1.95.0-bookworm
+ARG BUILDER=docker.io/library/rust:1.100.1-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM ${BUILDER} AS build

@@ -23,11 +23,12 @@ const PARTITIONS_MAX: usize = 50_000;
 impl Page {
     /// Samples until it is dropped. What cannot be asked now is asked again the next time.
     pub async fn keep_sampling(&self) {
-        for look in 1_usize.. {
+        let mut pauses = std::iter::repeat_n(FIRST_PAUSE, FIRST_LOOKS);
+        loop {
             if let Ok((at, sample)) = Box::pin(self.sample()).await {
                 self.with_history(|history| history.note(at, sample));
             }
-            tokio::time::sleep(if look <= FIRST_LOOKS { FIRST_PAUSE } else { PAUSE }).await;
+            tokio::time::sleep(pauses.next().unwrap_or(PAUSE)).await;
         }
     }
 

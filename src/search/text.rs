@@ -225,7 +225,7 @@ fn escape(bytes: &[u8]) -> Option<(char, usize)> {
         return Some((char::from(*symbol), 2));
     }
 
-    let units = bytes.chunks_exact(UNIT_BYTES).map_while(|unit| {
+    let units = bytes.as_chunks::<UNIT_BYTES>().0.iter().map_while(|unit| {
         u16::from_str_radix(str::from_utf8(unit.strip_prefix(br"\u")?).ok()?, 16).ok()
     });
     let c = char::decode_utf16(units).next()?.ok()?;

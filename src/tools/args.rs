@@ -54,7 +54,7 @@ thread_local! {
 /// leaves them in place of printing it.
 pub fn options(run: fn(&[String]) -> ExitCode) -> Option<clap::Command> {
     IS_ASKED.set(true);
-    run(&["--help".to_owned()]);
+    _ = run(&["--help".to_owned()]);
     IS_ASKED.set(false);
     OPTIONS.take()
 }
@@ -98,7 +98,7 @@ pub(super) fn run<T: Parser>(
 ) -> ExitCode {
     match parse(words).map(|arguments| carry_out(&arguments)) {
         Ok(Ok(text)) => {
-            super::output::print(&text);
+            _ = super::output::print(&text);
             super::output::exit_code()
         }
         Ok(Err(why)) => super::output::fail(&why),

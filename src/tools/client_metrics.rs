@@ -67,7 +67,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             // On standard output, as Kafka's tool does.
-            print(&format!("Error while executing client metrics command : {e}\n"));
+            _ = print(&format!("Error while executing client metrics command : {e}\n"));
             ExitCode::FAILURE
         }
     }

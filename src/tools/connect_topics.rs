@@ -49,19 +49,19 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     let failed = |code: u8, text: &str| {
-        fail(text);
+        _ = fail(text);
         ExitCode::from(code)
     };
     let worker = match args::read_properties(&create.worker_config) {
         Ok(worker) => worker,
         Err(why) => return failed(CONFIG, &why),
     };
-    print("Parsed arguments and loaded worker properties\nSubcommand: create\n");
+    _ = print("Parsed arguments and loaded worker properties\nSubcommand: create\n");
     let topics = match topics(&worker) {
         Ok(topics) => topics,
         Err(why) => return failed(CONFIG, &why),
     };
-    print("Running create command for internal topics\n");
+    _ = print("Running create command for internal topics\n");
     match make(worker, topics) {
         Ok(()) => print("Command executed successfully\n"),
         Err(e) => failed(FAILED, &format!("Unexpected error: {e}")),
@@ -74,10 +74,10 @@ fn make(worker: BTreeMap<String, String>, topics: [Internal; 3]) -> Result<(), A
     };
     let properties = ClientProperties::of(worker).map_err(AdminError::Usage)?;
     let mut admin = Admin::new(&Bootstrap::Servers(servers), properties)?;
-    print("Admin properties loaded for topic admin\n");
+    _ = print("Admin properties loaded for topic admin\n");
     admin::run(async move {
         for Internal { topic, ignored } in topics {
-            print(&ignored);
+            _ = print(&ignored);
             let name = topic.name.clone();
             let topics = vec![topic];
             let request =
@@ -88,14 +88,14 @@ fn make(worker: BTreeMap<String, String>, topics: [Internal; 3]) -> Result<(), A
             let (code, why) =
                 made.map_or((ErrorCode::None, None), |t| (t.error_code, t.error_message));
             if code == ErrorCode::TopicAlreadyExists {
-                print(&format!("Internal topic already exists: {name}\n"));
+                _ = print(&format!("Internal topic already exists: {name}\n"));
                 continue;
             }
             AdminError::check(
                 code,
                 why.map(|why| format!("Unable to create topic(s) '{name}': {why}")),
             )?;
-            print(&format!("Created internal topic: {name}\n"));
+            _ = print(&format!("Created internal topic: {name}\n"));
         }
         Ok(())
     })

@@ -75,7 +75,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     let mut out = String::new();
     let done = carry_out(&arguments, &mut out);
     if !arguments.json {
-        print(&out);
+        _ = print(&out);
     }
     match done {
         Ok(value) if arguments.json => print(&table::json(value)),

@@ -125,7 +125,7 @@ fn carry_out(a: &Arguments) -> Result<String, AdminError> {
         }
         Command::FeatureDependencies { feature } => {
             let (text, done) = releases::dependencies(feature);
-            print(&text);
+            _ = print(&text);
             return done.map(|()| String::new()).map_err(AdminError::Usage);
         }
         Command::Disable { feature, anyway, dry_run } => {
@@ -308,7 +308,7 @@ json!({ "feature": name, "level": levels.get(*name), "dryRun": dry_run, "error":
     if failed == 0 {
         return Ok(text);
     }
-    print(&text);
+    _ = print(&text);
     Err(AdminError::usage(format!("{failed} out of {} operation(s) failed.", levels.len())))
 }
 

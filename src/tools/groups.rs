@@ -55,7 +55,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     }
     match carry_out(&arguments) {
         Ok(table) => {
-            print(&if arguments.json { json(table.objects()) } else { text(&table) });
+            _ = print(&if arguments.json { json(table.objects()) } else { text(&table) });
             output::exit_code()
         }
         Err(AdminError::Usage(text)) => fail(&text),

@@ -87,7 +87,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
         Ok((text, 0)) => print(&text),
         Ok((text, failed)) => {
-            print(&text);
+            _ = print(&text);
             fail(&format!("{failed} replica(s) could not be elected"))
         }
         Err(e) => fail(&e.with_class()),

@@ -85,7 +85,7 @@ pub(crate) fn print_failure(preamble: &str, why: &str) -> ExitCode {
     if is_short_form() {
         return fail(why);
     }
-    print(&format!("{preamble}{why}\n"));
+    _ = print(&format!("{preamble}{why}\n"));
     ExitCode::FAILURE
 }
 
@@ -162,7 +162,8 @@ fn is_json_lines(text: &str) -> bool {
     })
 }
 
-/// Prints to standard output; a reader that went away is no failure.
+/// Prints to standard output; a reader that went away is no failure. A command that goes on may drop
+/// the result, as a failed write also sets [`exit_code`].
 pub fn print(text: &str) -> ExitCode {
     if is_json() && !is_json_lines(text) {
         note(text.trim_matches('\n'));
@@ -202,7 +203,7 @@ pub fn fail(text: &str) -> ExitCode {
 /// Reports a failure on standard output, as Kafka's group tools do. It sets [`exit_code`].
 pub(crate) fn error(text: &str) {
     record_failure();
-    print_failure("\nError: ", text);
+    _ = print_failure("\nError: ", text);
 }
 
 /// Reports a group that an older broker describes as `Dead`.
@@ -210,7 +211,7 @@ pub(crate) fn missing_group(kind: &str, id: &str) {
     if is_strict() {
         record_failure();
     }
-    print_failure("\nError: ", &format!("{kind} group '{id}' does not exist."));
+    _ = print_failure("\nError: ", &format!("{kind} group '{id}' does not exist."));
 }
 
 /// Sets [`exit_code`] for a failure that is reported in a table or a list.
@@ -219,7 +220,6 @@ pub(crate) fn record_failure() {
 }
 
 /// The exit code of a command that ran to its end: 1 if a part of it failed.
-#[must_use]
 pub fn exit_code() -> ExitCode {
     ExitCode::from(u8::from(FAILED.load(Relaxed) || UNWRITABLE.load(Relaxed)))
 }

@@ -1,6 +1,5 @@
 //! Every schema against a second opinion, the `kafka-protocol` crate, and against itself: round
 //! trips, every truncation, every flipped byte, unknown tagged fields.
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::{

@@ -49,7 +49,7 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
     let was_holding = config.log_dirs.iter().any(|dir| held::has_ring_file(&*fs, dir));
     let dirs = lock_all(&fs, &config, &cache)?;
     if was_holding {
-        print(
+        _ = print(
             "Held-back appends: restored those that are intact and fit their segments, and gave up \
              any others. Their offsets are not known\n",
         );
@@ -61,7 +61,7 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
     let lost = quorum::accept_copy(&fs, metadata_dir, voter, CopyFoundBy::Operator)
         .map_err(|e| e.to_string())?;
     if !lost.is_empty() {
-        print(&format!("The metadata log: gave up {}, which are missing\n", offsets(&lost)));
+        _ = print(&format!("The metadata log: gave up {}, which are missing\n", offsets(&lost)));
     }
     let (mut logs, mut corrupt) = (0, 0);
     for (path, dir) in &dirs {
@@ -71,7 +71,7 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
             continue;
         }
         let mut report = |log: Accepted| {
-            print(&describe(&log));
+            _ = print(&describe(&log));
             logs += 1;
             corrupt += usize::from(!log.corrupt.is_empty());
         };
@@ -79,14 +79,14 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
         let others = |id, tp: &_| elsewhere(&image, id, tp);
         accept_offline(dir, &state, &others, force, now, &mut report).map_err(|e| failed(&e))?;
     }
-    print(&match a.dry_run {
+    _ = print(&match a.dry_run {
         true => {
             format!("Checked {logs} replicas. Nothing was changed: repeat without --dry-run.\n")
         }
         false => format!("Accepted the copy, with {logs} replicas. Start the node.\n"),
     });
     if corrupt > 0 {
-        print(&format!(
+        _ = print(&format!(
             "{corrupt} replicas keep corrupt ranges, which the node fetches from other replicas or \
              tiered storage. If none has them, run this with --ignore-other-replicas for missing \
              records, or `vltava scrub --skip` for corrupt ones.\n"
@@ -100,7 +100,7 @@ fn begin_dry_run(fs: Arc<dyn Fs>) -> Result<Arc<dyn Fs>, String> {
     let failed = |e| format!("Failed to create {}: {e}. Set TMPDIR.", path.display());
     let overlay = OverlayFs::new(fs, &path).map_err(failed)?;
 
-    print("Dry run. Without --dry-run, the result would be:\n");
+    _ = print("Dry run. Without --dry-run, the result would be:\n");
     Ok(Arc::new(overlay))
 }
 

@@ -43,7 +43,7 @@ pub(super) fn config(words: &[String]) -> ExitCode {
     let (config, mut warnings) = match server_file::load(&arguments.file, arguments.overrides) {
         Ok(loaded) => loaded,
         Err(e) => {
-            output::report_json(|| to_json(None, std::slice::from_ref(&e), &[]));
+            _ = output::report_json(|| to_json(None, std::slice::from_ref(&e), &[]));
             return fail(&e);
         }
     };
@@ -64,7 +64,7 @@ pub(super) fn config(words: &[String]) -> ExitCode {
     }
     let data = || to_json(Some(config.node_id.0), &problems, &warnings);
     if !problems.is_empty() {
-        output::report_json(data);
+        _ = output::report_json(data);
         return fail(&problems.join("\n"));
     }
     let set = config.layers.fixed.iter().count();

@@ -55,7 +55,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     match done {
         Ok(code) => code,
         Err(e) => {
-            fail(&format!("vltava-histcheck: {e}"));
+            _ = fail(&format!("vltava-histcheck: {e}"));
             ExitCode::from(UNUSABLE)
         }
     }
@@ -80,7 +80,7 @@ fn judge(args: &Arguments) -> Result<ExitCode, String> {
         }
     }
 
-    output::report(&format!("{out}{verdict}\n"), || {
+    _ = output::report(&format!("{out}{verdict}\n"), || {
         let violations = verdict
             .violations
             .iter()

@@ -139,7 +139,6 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 
 /// Runs the command that `args` name and returns the process's exit code. Mistakes in arguments and
 /// every failure give 1, as Kafka's tools do.
-#[must_use]
 pub fn run(args: Vec<OsString>) -> ExitCode {
     vltava_client::notice::set_handler(tools::output::note);
     config::load::kubernetes::set_reader(kubernetes::read);

@@ -206,12 +206,12 @@ fn plan(fs: &Arc<dyn Fs>, config: &ServerConfig, dir: &Path) -> Result<String, S
     // A new date would give another outcome than controllers may have installed.
     if !earlier.iter().any(|survey| survey.matches(&own)) {
         process::keep_files_private();
-        print(&format!("wrote {}\n", own.write(&**fs, dir)?.display()));
+        _ = print(&format!("wrote {}\n", own.write(&**fs, dir)?.display()));
     }
     let collect =
         "run `vltava recover plan` on the other nodes, and collect all surveys in one directory";
     let planned = outcome_in(&**fs, dir);
-    output::report_json(|| match &planned {
+    _ = output::report_json(|| match &planned {
         Ok((surveys, outcome)) => describe("planned", surveys, outcome),
         Err(why) => json!({ "result": "noPlan", "reason": why }),
     });
@@ -265,7 +265,7 @@ fn install(fs: &Arc<dyn Fs>, config: &ServerConfig, a: &Run) -> Result<String, S
         }
         recover::install(fs, config, &outcome, now_ms())
     })?;
-    output::report_json(|| describe("recovered", &surveys, &outcome));
+    _ = output::report_json(|| describe("recovered", &surveys, &outcome));
     Ok(format!(
         "{}node {node} is recovered\nnext step: run this on the other controllers, which must \
          print the same history; then start all nodes, and run `vltava recover verify`\n",
@@ -278,7 +278,7 @@ fn verify(a: &Verify) -> Result<String, String> {
     a.cluster.with_client(async |client| {
         let problems =
             recover::verify(client, &outcome, Duration::from_secs(a.wait.into())).await?;
-        output::report_json(|| json!({ "ok": problems.is_empty(), "problems": problems }));
+        _ = output::report_json(|| json!({ "ok": problems.is_empty(), "problems": problems }));
         if !problems.is_empty() {
             return Err(AdminError::Usage(problems.join("\n")));
         }
@@ -295,7 +295,7 @@ fn verify(a: &Verify) -> Result<String, String> {
 
 fn confirm(a: &Confirm) -> Result<String, String> {
     let report = |hold: &str, pending: &[String]| {
-        output::report_json(|| json!({ "hold": hold, "pendingDeletions": pending }));
+        _ = output::report_json(|| json!({ "hold": hold, "pendingDeletions": pending }));
     };
 
     a.cluster.with_client(async |client| {
@@ -304,7 +304,7 @@ fn confirm(a: &Confirm) -> Result<String, String> {
             return Ok("automatic deletion is not on hold\n".to_owned());
         }
         let pending = output::accept(recover::pending_deletions(client, now_ms()).await?);
-        print(&lines(&pending));
+        _ = print(&lines(&pending));
         if !pending.is_empty() && !a.yes {
             report("on", &pending);
             return Err(AdminError::usage(

@@ -155,7 +155,7 @@ fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
     if open.is_empty() {
         return Ok(output::render(format!("{plan}{last}\n"), data));
     }
-    output::report(&plan.to_string(), data);
+    _ = output::report(&plan.to_string(), data);
     Err(restore::advice(&open))
 }
 
@@ -173,7 +173,7 @@ fn restore(a: &Run) -> Result<String, String> {
             .map_err(|e| e.to_string())?;
         if a.abort {
             let text = restore::watch::abort(&mut admin).await?;
-            output::report_json(|| json!({ "result": "aborted" }));
+            _ = output::report_json(|| json!({ "result": "aborted" }));
             return Ok(text);
         }
 

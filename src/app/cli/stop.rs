@@ -67,7 +67,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(e) => return fail(&e),
     };
     if args.node_id.is_some() && args.roles.is_some() {
-        print(
+        _ = print(
             "When both node-id and process-role are provided, the value for node-id will take \
              precedence\n",
         );
@@ -90,7 +90,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     if found {
         return ExitCode::SUCCESS;
     }
-    print("No kafka server to stop\n");
+    _ = print("No kafka server to stop\n");
     ExitCode::FAILURE
 }
 

@@ -135,7 +135,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         }
         Command::FeatureDependencies(a) => {
             let (text, result) = releases::dependencies(&a.feature);
-            print(&text);
+            _ = print(&text);
             result.map_or_else(|e| fail(&e), |()| ExitCode::SUCCESS)
         }
         Command::Info(a) => match server_file::load_for_storage(&a.config) {
@@ -237,7 +237,7 @@ fn format_directories(config: &ServerConfig, a: &Format, say: fn(&str)) -> Resul
 /// Prints what `info` finds; 1 if there is a problem.
 fn info(config: &ServerConfig) -> ExitCode {
     let (text, fine) = look(&config.all_directories());
-    print(&text);
+    _ = print(&text);
     if fine { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

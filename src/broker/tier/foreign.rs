@@ -221,7 +221,7 @@ impl Manifest {
         };
         let (parts, d) = (&self.segment_indexes, &self.remote_log_segment_metadata);
         let mut starts = vec![(d.start_offset, 0)];
-        for mut entry in part(parts.offset)?.chunks_exact(8) {
+        for mut entry in part(parts.offset)?.as_chunks::<8>().0.iter().map(|entry| &entry[..]) {
             let (offset, position) =
                 (d.start_offset + i64::from(entry.get_u32()), u64::from(entry.get_u32()));
             let last = starts[starts.len() - 1];
@@ -234,7 +234,8 @@ impl Manifest {
         }
         let time =
             |mut entry: &[u8]| (entry.get_i64(), d.start_offset + i64::from(entry.get_u32()));
-        let mut times = part(parts.timestamp)?.chunks_exact(12).map(time).peekable();
+        let mut times =
+            part(parts.timestamp)?.as_chunks::<12>().0.iter().map(|entry| time(entry)).peekable();
         let ends = starts.iter().skip(1).copied().chain([(Offset::MAX, self.bytes())]);
         let chunks = starts.iter().zip(ends).map(|((offset, position), (next, end))| {
             // An entry has the highest timestamp up to its offset.

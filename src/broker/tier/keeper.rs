@@ -223,7 +223,7 @@ mod tests {
         let (mut step, _) = Step::start(terms);
         let generation = Token::parse(newest).generation;
         let owner = Owner { generation, cluster_id: String::new(), token: newest.to_owned() };
-        let first = step.on(Event::Owner(Some(owner).filter(|_| !newest.is_empty())));
+        let first = step.on(Event::Owner((!newest.is_empty()).then_some(owner)));
         more.into_iter().fold(first, |_, event| step.on(event))
     }
 

@@ -129,13 +129,13 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     };
     let mut out = String::new();
     let done = carry_out(&arguments, &mut out);
-    print(&out);
+    _ = print(&out);
     match done {
         Ok(rules) if arguments.json => print(&table::json(rules::objects(&rules))),
         Ok(_) => ExitCode::SUCCESS,
         Err(Failure::Usage(text)) => fail(&text),
         Err(Failure::Other(text)) => {
-            print(&format!("Error while executing ACL command: {text}\n"));
+            _ = print(&format!("Error while executing ACL command: {text}\n"));
             ExitCode::FAILURE
         }
     }
@@ -268,7 +268,7 @@ fn is_confirmed(question: &str, as_json: bool) -> Result<bool, Failure> {
     if as_json {
         note(question);
     } else {
-        print(&format!("{question}\n"));
+        _ = print(&format!("{question}\n"));
     }
     let mut answer = String::new();
     match io::stdin().read_line(&mut answer) {

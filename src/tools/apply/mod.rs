@@ -136,7 +136,7 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     let done = target.open().and_then(|(admin, remote)| {
         apply(&mut options, admin, remote.as_ref(), &|text| {
             if !output::is_json() {
-                print(text);
+                _ = print(text);
             }
         })
     });
@@ -273,7 +273,7 @@ impl Run<'_> {
         let mut outcome = Outcome::Rejected;
         let done = self.follow(&plan, &id, &mut outcome, say).await;
         if output::is_json() {
-            output::report_json(|| summary::to_json(&plan, &id, outcome));
+            _ = output::report_json(|| summary::to_json(&plan, &id, outcome));
         }
         done
     }

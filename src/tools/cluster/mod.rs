@@ -136,7 +136,7 @@ fn carry_out(command: &Command) -> Result<String, AdminError> {
         Command::ApiVersions(a) => &a.client,
     };
     if client.config.is_some() {
-        print(
+        _ = print(
             "Option --config has been deprecated and will be removed in a future version. Use \
              --command-config instead.\n",
         );

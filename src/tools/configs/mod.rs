@@ -110,7 +110,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     };
     match carry_out(&arguments) {
         Ok(text) => {
-            print(&text);
+            _ = print(&text);
             crate::output::exit_code()
         }
         Err(AdminError::Usage(text)) => fail(&text),

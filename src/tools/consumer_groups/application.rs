@@ -123,7 +123,7 @@ struct Done {
 /// Whether all topics that were named are there.
 fn carry_out(a: &Arguments) -> Result<bool, AdminError> {
     if a.config_file.is_some() {
-        print(
+        _ = print(
             "Option --config-file has been deprecated and will be removed in a future version. Use \
              --command-config instead.\n",
         );
@@ -137,7 +137,7 @@ fn carry_out(a: &Arguments) -> Result<bool, AdminError> {
         free_of_members(&mut admin, a).await?;
         let topics = matching(&mut admin, None, false).await?;
         if a.dry_run {
-            print(
+            _ = print(
                 "----Dry run displays the actions which will be performed when running Streams \
                  Reset Tool----\n",
             );
@@ -147,7 +147,7 @@ fn carry_out(a: &Arguments) -> Result<bool, AdminError> {
         let found_all = reset(&mut admin, a, &to, &topics, &mut done).await?;
         let is_ok = delete(&mut admin, a, &topics, &mut done).await? && found_all;
 
-        output::report_json(|| {
+        _ = output::report_json(|| {
             json!({
                 "ok": is_ok, "dryRun": a.dry_run, "offsets": done.offsets,
                 "internalTopics": done.internal_topics,
@@ -207,7 +207,7 @@ async fn free_of_members(admin: &mut Admin, a: &Arguments) -> Result<(), AdminEr
             shown.collect::<Vec<_>>().join(", ")
         )));
     }
-    print(&format!("Force deleting all active members in the group: {id}\n"));
+    _ = print(&format!("Force deleting all active members in the group: {id}\n"));
     let members = members.into_iter().map(|m| MemberIdentity {
         member_id: m.id,
         group_instance_id: m.instance_id,
@@ -231,7 +231,7 @@ async fn reset(
     done: &mut Done,
 ) -> Result<bool, AdminError> {
     if a.input_topics.is_empty() && a.intermediate_topics.is_empty() {
-        print("No input or intermediate topics specified. Skipping seek.\n");
+        _ = print("No input or intermediate topics specified. Skipping seek.\n");
         return Ok(true);
     }
     let id = &a.application_id;
@@ -241,7 +241,7 @@ async fn reset(
         (&a.intermediate_topics, "Seek-to-end for", "intermediate", &end),
     ];
     for (names, what, kind, _) in kinds.iter().filter(|(names, ..)| !names.is_empty()) {
-        print(&format!("{what} {kind} topics [{}]\n", names.join(", ")));
+        _ = print(&format!("{what} {kind} topics [{}]\n", names.join(", ")));
     }
     let mut found_all = true;
     for (names, _, kind, _) in kinds {
@@ -249,7 +249,7 @@ async fn reset(
         let missing: String = missing.map(|name| format!("Topic: {name}\n")).collect();
         if !missing.is_empty() {
             found_all = false;
-            print(&format!("Following {kind} topics are not found, skipping them\n{missing}"));
+            _ = print(&format!("Following {kind} topics are not found, skipping them\n{missing}"));
         }
     }
     for (names, _, kind, to) in kinds {
@@ -273,12 +273,12 @@ async fn reset(
         }
 
         let place = if kind == "input" { "to" } else { "to end" };
-        print(&format!(
+        _ = print(&format!(
             "Following {kind} topics offsets will be reset {place} (for consumer group {id})\n{}",
             shown(&offsets)
         ));
     }
-    print("Done.\n");
+    _ = print("Done.\n");
     Ok(found_all)
 }
 
@@ -315,7 +315,7 @@ async fn delete(
         }
     };
     let list: Vec<&str> = meant.iter().copied().collect();
-    print(&format!("Deleting {which} internal topics [{}]\n", list.join(", ")));
+    _ = print(&format!("Deleting {which} internal topics [{}]\n", list.join(", ")));
     done.internal_topics = list.into_iter().map(str::to_owned).collect();
 
     let mut deleted_all = true;
@@ -323,11 +323,11 @@ async fn delete(
         for (name, done) in delete_topics(admin, &meant).await? {
             if let Err(e) = done {
                 deleted_all = false;
-                fail(&format!("ERROR: Deleting internal topic {name} failed: {e}"));
+                _ = fail(&format!("ERROR: Deleting internal topic {name} failed: {e}"));
             }
         }
     }
-    print("Done.\n");
+    _ = print("Done.\n");
     Ok(deleted_all)
 }
 

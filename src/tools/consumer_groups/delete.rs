@@ -67,23 +67,23 @@ pub(crate) fn show_deleted(
         let columns = vec![("GROUP", Width::Fixed(0)), ("ERROR", Width::Fixed(0))];
         let why = |done: Result<(), AdminError>| done.err().map(|e| e.to_string()).into();
         let rows = results.into_iter().map(|(id, done)| vec![id.into(), why(done)]);
-        print(&json(Table { columns, rows: rows.collect() }.objects()));
+        _ = print(&json(Table { columns, rows: rows.collect() }.objects()));
         return;
     }
     let (done, failed): (BTreeMap<_, _>, BTreeMap<_, _>) =
         results.into_iter().partition(|(_, result)| result.is_ok());
     let done = done.into_keys().map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ");
     if failed.is_empty() {
-        print(&format!("Deletion of requested {kind} groups ({done}) was successful.\n"));
+        _ = print(&format!("Deletion of requested {kind} groups ({done}) was successful.\n"));
         return;
     }
     error(&format!("Deletion of some {kind} groups failed:"));
     for (id, why) in failed {
         let why = why.err().map(|e| e.with_class()).unwrap_or_default();
-        print(&format!("* Group '{id}' could not be deleted due to: {why}\n"));
+        _ = print(&format!("* Group '{id}' could not be deleted due to: {why}\n"));
     }
     if !done.is_empty() {
-        print(&format!("\nThese {kind} groups were deleted successfully: {done}\n"));
+        _ = print(&format!("\nThese {kind} groups were deleted successfully: {done}\n"));
     }
 }
 
@@ -183,7 +183,7 @@ fn tell(
         vec![tp.topic.into(), partition, status.into()]
     });
     let table = Table { columns, rows: rows.collect() };
-    print(&if as_json {
+    _ = print(&if as_json {
         json(table.objects())
     } else {
         format!("\n{}\n", table.lines().join("\n"))

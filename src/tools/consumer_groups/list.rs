@@ -54,11 +54,11 @@ pub(super) async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminEr
     });
     let table = Table { columns, rows: rows.collect() };
     if a.json {
-        print(&json(table.objects()));
+        _ = print(&json(table.objects()));
     } else if a.state.is_some() || a.kind.is_some() {
-        print(&(table.lines().join("\n") + "\n"));
+        _ = print(&(table.lines().join("\n") + "\n"));
     } else {
-        print(&table.rows.iter().flatten().map(|name| format!("{name}\n")).collect::<String>());
+        _ = print(&table.rows.iter().flatten().map(|name| format!("{name}\n")).collect::<String>());
     }
     Ok(())
 }

@@ -110,7 +110,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 
 fn carry_out(a: &Arguments) -> Result<(), AdminError> {
     if let Some(regex) = &a.validate_regex {
-        print(&validated(regex));
+        _ = print(&validated(regex));
         return Ok(());
     }
     let mut admin = a.servers.admin(Some(a.timeout))?;

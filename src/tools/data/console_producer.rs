@@ -158,7 +158,7 @@ fn prepare(a: Arguments) -> Result<(Reader, Properties), String> {
         warning_is_deprecated,
     )?;
     if a.max_partition_memory_bytes.is_some() {
-        print(
+        _ = print(
             "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache \
              Kafka 5.0. Use --batch-size instead.\n",
         );
@@ -249,7 +249,7 @@ async fn send_lines(
         progress.tell(|| format!("{count} messages"));
         count += 1;
         if asks {
-            print(">");
+            _ = print(">");
         }
         let Some(line) = input.line().await.map_err(|e| format!("standard input: {e}"))? else {
             return Ok(());

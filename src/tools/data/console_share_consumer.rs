@@ -143,7 +143,7 @@ async fn consume(plan: &Plan, formatter: &Formatter, properties: &Properties) ->
     }
     note(&format!("Processed a total of {} messages", shown.count));
     if plan.events {
-        print("shutdown_complete\n");
+        _ = print("shutdown_complete\n");
     }
     code
 }

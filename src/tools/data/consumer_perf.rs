@@ -112,7 +112,7 @@ impl Run {
         client: &str,
     ) -> Result<Properties, String> {
         if self.messages.is_some() {
-            print(&deprecated(&Renamed { old: "--messages", new: "--num-records" }));
+            _ = print(&deprecated(&Renamed { old: "--messages", new: "--num-records" }));
         }
         let renamed = Renamed { old: "--consumer.config", new: "--command-config" };
         let (old, new) = (self.consumer_config.take(), self.command_config.take());
@@ -170,7 +170,7 @@ async fn measure(a: &Arguments, properties: &Properties) -> Result<(), String> {
     if !a.run.hide_header {
         let times =
             if a.show_detailed_stats { "time, threadId, " } else { "start.time, end.time, " };
-        print(&format!("{times}{HEADER}"));
+        _ = print(&format!("{times}{HEADER}"));
     }
     let begun = now_ms();
     let mut joins = Joins { assigned: BTreeSet::new(), since: begun, total: 0, round: 0 };
@@ -181,15 +181,15 @@ async fn measure(a: &Arguments, properties: &Properties) -> Result<(), String> {
     if !a.show_detailed_stats {
         let date = |ms| a.run.date_format.format(ms);
         let columns = columns(all, all, ended - begun, joins.total);
-        print(&format!("{}, {}, {columns}\n", date(begun), date(ended)));
+        _ = print(&format!("{}, {}, {columns}\n", date(begun), date(ended)));
     }
-    output::report_json(|| {
+    _ = output::report_json(|| {
         let mut total = all.to_json(ended - begun);
         total["rebalanceMs"] = joins.total.into();
         total
     });
     if a.run.print_metrics {
-        print(&metrics::table(&measured.values()));
+        _ = print(&metrics::table(&measured.values()));
     }
     let obstacle = obstacle.filter(|_| all.records < a.run.records());
     obstacle.map_or(closed, Err).map_err(|e| e.to_string())
@@ -296,13 +296,13 @@ async fn consume(
             if a.show_detailed_stats {
                 let date = a.run.date_format.format(now);
                 let columns = columns(all, all.since(reported), now - last_report, joining);
-                print(&format!("{date}, 0, {columns}\n"));
+                _ = print(&format!("{date}, 0, {columns}\n"));
             }
             (last_report, reported) = (now, all);
         }
     }
     if all.records < a.run.records() {
-        print(&too_few(a.run.timeout));
+        _ = print(&too_few(a.run.timeout));
     }
     Ok(all)
 }

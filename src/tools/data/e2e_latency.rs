@@ -106,7 +106,7 @@ fn named(words: &[String]) -> Result<Vec<String>, String> {
             words.len()
         ));
     }
-    print(
+    _ = print(
         "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. \
          Please use named arguments instead: --bootstrap-server, --topic, --num-records, \
          --producer-acks, --record-size, --command-config\n",
@@ -168,13 +168,13 @@ async fn measure(a: &Arguments, mut all: Properties) -> Result<(), String> {
         receive(&mut consumer, &record).await?;
         let took = begun.elapsed();
         if n.is_multiple_of(1000) {
-            print(&format!("{n}\t{}\n", took.as_secs_f64() * 1000.0));
+            _ = print(&format!("{n}\t{}\n", took.as_secs_f64() * 1000.0));
         }
         latencies.push(took);
     }
     producer.close().await;
     consumer.close().await.map_err(told)?;
-    print(&results(latencies));
+    _ = print(&results(latencies));
     Ok(())
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Nothing {}
 
 /// Prints an event that happens now.
 pub(super) fn tell(name: &str, more: impl Serialize) {
-    print(&line(now_ms(), name, more));
+    _ = print(&line(now_ms(), name, more));
 }
 
 /// As [`tell`], for an event that must be written out before its records are committed.

@@ -55,7 +55,7 @@ impl Payloads {
     /// # Errors
     /// One line: there are none, or the delimiter is no regular expression.
     pub(super) fn of_file(path: &Path, delimiter: &str) -> Result<Self, String> {
-        print(&format!("Reading payloads from: {}\n", path.display()));
+        _ = print(&format!("Reading payloads from: {}\n", path.display()));
         let text = args::read_text(path, FILE_BYTES_MAX)?;
         let between = Separator::parse(delimiter).ok_or_else(|| {
             format!("--payload-delimiter {delimiter} is not a regular expression")
@@ -70,7 +70,7 @@ impl Payloads {
         if all.is_empty() {
             return Err("File does not exist or empty file provided.".to_owned());
         }
-        print(&format!("Number of records read: {}\n", all.len()));
+        _ = print(&format!("Number of records read: {}\n", all.len()));
         Ok(Self::new(Kind::Some(all)))
     }
 

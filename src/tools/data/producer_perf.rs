@@ -247,7 +247,7 @@ async fn measure(plan: Plan, payloads: Payloads, properties: &Properties) -> Exi
         (_, Err(e)) => return fail(&e.to_string()),
     };
     if plan.warmup > 0 {
-        print(&format!(
+        _ = print(&format!(
             "Warmup first {} records. Steady state results will print after the complete test \
              summary.\n",
             plan.warmup
@@ -263,12 +263,12 @@ async fn measure(plan: Plan, payloads: Payloads, properties: &Properties) -> Exi
     producer.flush().await;
     let (values, failed) = (producer.metrics().values(), producer.failed_records());
     producer.close().await;
-    print(&with(&counts, |counts| {
+    _ = print(&with(&counts, |counts| {
         let now = now_ms();
         counts.all.total(now) + &counts.steady.as_mut().map_or_else(String::new, |s| s.total(now))
     }));
     if plan.prints_metrics {
-        print(&metrics::table(&values));
+        _ = print(&metrics::table(&values));
     }
     unless_failed(code, failed)
 }
@@ -334,7 +334,7 @@ fn acknowledged(counts: &Shared, records: &[Sent]) {
         report
     });
     if !report.is_empty() {
-        print(&report);
+        _ = print(&report);
     }
 }
 

@@ -82,7 +82,7 @@ impl Renamed {
             let Self { old, new } = self;
             return Err(format!("Options {new} and {old} cannot be specified together."));
         }
-        print(&warning(self));
+        _ = print(&warning(self));
         Ok(old)
     }
 }

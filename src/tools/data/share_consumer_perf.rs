@@ -84,7 +84,7 @@ fn prepare(a: &mut Arguments) -> Result<Properties, String> {
 
 async fn measure(a: &Arc<Arguments>, properties: &Properties) -> Result<(), String> {
     if !a.run.hide_header {
-        print(HEADER);
+        _ = print(HEADER);
     }
     let (begun, read) = (now_ms(), Arc::new(AtomicU64::new(0)));
     let (mut consumers, mut measured) = (JoinSet::new(), Vec::new());
@@ -109,7 +109,7 @@ async fn measure(a: &Arc<Arguments>, properties: &Properties) -> Result<(), Stri
         outcome = outcome.and(ending);
         if a.show_consumer_stats {
             let columns = columns(a, volume, volume, begun, ended);
-            print(&format!(
+            _ = print(&format!(
                 "Share consumer {index} having client id {id} consumption metrics- {columns}\n"
             ));
         }
@@ -117,12 +117,12 @@ async fn measure(a: &Arc<Arguments>, properties: &Properties) -> Result<(), Stri
         all.bytes += volume.bytes;
     }
     if all.records < a.run.records() {
-        print(&too_few(a.run.timeout));
+        _ = print(&too_few(a.run.timeout));
     }
-    print(&format!("{}\n", columns(a, all, all, begun, ended)));
-    output::report_json(|| all.to_json(ended - begun));
+    _ = print(&format!("{}\n", columns(a, all, all, begun, ended)));
+    _ = output::report_json(|| all.to_json(ended - begun));
     for one in measured.iter().filter(|_| a.run.print_metrics) {
-        print(&metrics::table(&one.values()));
+        _ = print(&metrics::table(&one.values()));
     }
     outcome.map_err(|e| e.to_string())
 }
@@ -172,7 +172,7 @@ async fn consume(
         if now - last_report >= a.run.reporting_interval {
             if a.show_detailed_stats {
                 let columns = columns(a, own, own.since(reported), last_report, now);
-                print(&format!("{columns} for share consumer {index}\n"));
+                _ = print(&format!("{columns} for share consumer {index}\n"));
             }
             (last_report, reported) = (now, own);
         }

@@ -102,7 +102,7 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
         if let Err(e) = bundle.write(&path) {
             return fail(&format!("--bundle {}: {e}", path.display()));
         }
-        print(&format!("note: wrote {}\n", path.display()));
+        _ = print(&format!("note: wrote {}\n", path.display()));
     }
 
     output::warn(findings.iter().filter_map(Finding::to_gap));

@@ -181,7 +181,7 @@ pub(super) async fn examine(
         out.extend(state.topics.iter().flat_map(|topic| of_topic(*id, state, topic)));
     }
     let is_reported = states.iter().any(|(_, state)| !state.problem.is_empty());
-    let problems = writer.problems.iter().chain(Some(&writer.problem).filter(|_| !is_reported));
+    let problems = writer.problems.iter().chain((!is_reported).then_some(&writer.problem));
     let problems = problems.filter(|why| !why.is_empty());
     out.extend(problems.map(|why| Finding::new("the bucket needs attention", why)));
     let urls: BTreeSet<_> = states.iter().map(|(_, state)| &state.url).collect();

@@ -147,7 +147,7 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         let Some(former) = Mirror::watched(&set).filter(|m| !m.source.is_empty()) else {
             return Err(super::none());
         };
-        print(&lines(set.get(REPORT)));
+        _ = print(&lines(set.get(REPORT)));
         // The exit code is released, and 0 would vouch for a source that may not have been read.
         let none = "the switch is complete, and no records seen at the source are missing here. \
                     Brokers and partitions that are down are not checked";
@@ -155,7 +155,7 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         if as_json {
             warn([Gap::Other(WATCH_LIMITS.to_owned())]);
             let notes: Vec<_> = late.lines().collect();
-            print(&crate::table::json(serde_json::json!({
+            _ = print(&crate::table::json(serde_json::json!({
                 "source": former.source, "stage": "watching", "topics": [], "notes": notes,
                 "lacksRecords": set.contains_key(LATE).then_some(true),
             })));
@@ -379,7 +379,7 @@ pub(super) async fn await_end(
                 Err(e) if e.code() == Some(ErrorCode::InvalidConfig) => {}
                 done => {
                     done?;
-                    print(&lines(report.filter(|_| differs)));
+                    _ = print(&lines(report.filter(|_| differs)));
                     let state = if stopped.is_some() { "" } else { ", mirroring continues" };
                     // Only now: until the timeout, a quiet source is no fault.
                     let advice = if needs_only_time { ", so use a longer --timeout" } else { "" };

@@ -53,7 +53,7 @@ pub(super) async fn conclude(
     let end = "Clients may write to this cluster, but a power cut or a lost disk here can still \
         lose copied records: keep the source's data until all brokers here run and are in sync";
     if switch == Switch::Promotion {
-        print(&report);
+        _ = print(&report);
         return Err(AdminError::usage(format!("the mirror has ended. {end}")));
     }
     Ok(format!("{report}{end}\n"))

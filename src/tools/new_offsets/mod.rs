@@ -161,7 +161,7 @@ pub(super) async fn since(
     let none = offsets.iter().filter(|(_, offset)| **offset < 0).map(|(tp, _)| tp.clone());
     let none: BTreeSet<TopicPartition> = none.collect();
     for TopicPartition { topic, partition } in &none {
-        print(&format!(
+        _ = print(&format!(
             "\nWarn: Partition {partition} from topic {topic} is empty. Falling back to latest \
              known offset.\n"
         ));

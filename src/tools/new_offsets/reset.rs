@@ -187,9 +187,9 @@ impl<'a> Reset<'a> {
     /// Shows the new offsets.
     pub(crate) fn show(self, as_json: bool) {
         if self.options.export && !as_json {
-            print(&(plan::text(&self.done, self.single.is_none()) + "\n"));
+            _ = print(&(plan::text(&self.done, self.single.is_none()) + "\n"));
         } else {
-            print(&text(self.done, as_json));
+            _ = print(&text(self.done, as_json));
         }
     }
 }

@@ -165,7 +165,7 @@ fn carry_out(arguments: &Arguments) -> Result<String, AdminError> {
             }
             let verb = if r.dry_run { "DRY RUN of removing" } else { "Removed" };
             let id = r.controller_id;
-            print(&format!("{verb} KRaft controller {id} with directory id {directory}\n"));
+            _ = print(&format!("{verb} KRaft controller {id} with directory id {directory}\n"));
             if !r.unregister {
                 return Ok(String::new());
             }

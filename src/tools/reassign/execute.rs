@@ -71,13 +71,13 @@ pub(super) async fn execute(
     let dirs = replicas::dirs(admin, &current).await?;
     let dirs = dirs.into_iter().filter_map(|(r, dirs)| Some((r, dirs.current?))).collect();
     let old = Plan { replicas: current.clone(), dirs };
-    print(&format!(
+    _ = print(&format!(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the \
          --reassignment-json-file option during rollback\n",
         old.text()
     ));
     if a.throttle.is_some() || a.replica_alter_log_dirs_throttle.is_some() {
-        print(
+        _ = print(
             "Warning: You must run --verify periodically, until the reassignment completes, to \
              ensure the throttle is removed.\n",
         );
@@ -97,7 +97,7 @@ pub(super) async fn execute(
     }
     let s = if wanted.replicas.len() == 1 { "" } else { "s" };
     let names = args::joined(wanted.replicas.keys());
-    print(&format!("Successfully started partition reassignment{s} for {names}\n"));
+    _ = print(&format!("Successfully started partition reassignment{s} for {names}\n"));
     move_dirs(admin, wanted.dirs, a.timeout).await
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn cancel(
     active.retain(|tp, _| wanted.replicas.contains_key(tp));
     let s = if active.len() == 1 { "" } else { "s" };
     if active.is_empty() {
-        print("None of the specified partition reassignments are active.\n");
+        _ = print("None of the specified partition reassignments are active.\n");
     } else {
         let errors = match a.allow_data_loss {
             true => abort(admin, active.keys()).await?,
@@ -127,7 +127,7 @@ pub(super) async fn cancel(
             )));
         }
         let names = args::joined(active.keys());
-        print(&format!("Successfully cancelled partition reassignment{s} for: {names}\n"));
+        _ = print(&format!("Successfully cancelled partition reassignment{s} for: {names}\n"));
 
         let mut left = moves(admin).await?;
         left.retain(|tp, _| active.contains_key(tp));
@@ -150,7 +150,7 @@ pub(super) async fn cancel(
         moving.filter_map(|(r, dirs)| Some((r, dirs.current?))).collect();
     if moving.is_empty() {
         // Kafka has no end of a line here.
-        print("None of the specified partition moves are active.");
+        _ = print("None of the specified partition moves are active.");
     }
     move_dirs(admin, moving, a.timeout).await?;
     if !a.preserve_throttles {
@@ -237,7 +237,7 @@ async fn move_dirs(
                 ErrorCode::None => {
                     let (tp, id) = (&replica.tp, replica.broker);
                     // The space at the end is Kafka's.
-                    print(&format!(
+                    _ = print(&format!(
                         "Successfully started moving log directory to {dir} for replica {tp} with \
                          broker {id} \n"
                     ));

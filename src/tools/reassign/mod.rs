@@ -107,7 +107,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
                 AdminError::Usage(text) => text,
                 e => format!("Error: {}", e.with_class()),
             };
-            print(&(text + "\n"));
+            _ = print(&(text + "\n"));
             ExitCode::FAILURE
         }
     }
@@ -116,7 +116,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 async fn carry_out(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     if a.list {
         let moves = moves(admin).await?;
-        print(&if a.json { as_json(&moves) } else { listed(&moves) });
+        _ = print(&if a.json { as_json(&moves) } else { listed(&moves) });
         return Ok(());
     }
     if a.generate {

@@ -167,7 +167,7 @@ pub(super) async fn generate(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     let current = current.text();
     let proposed = Plan { replicas: proposed, ..Plan::default() }.text();
 
-    print(&match output::is_json() {
+    _ = print(&match output::is_json() {
         true => format!("{{\"current\":{current},\"proposed\":{proposed}}}\n"),
         false => format!(
             "Current partition replica assignment\n{current}\n\nProposed partition reassignment \

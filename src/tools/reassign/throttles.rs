@@ -62,7 +62,7 @@ pub(super) async fn between_brokers(
     let rate = bytes_per_s.to_string();
     let changes = || vec![set(LEADER_RATE, rate.clone()), set(FOLLOWER_RATE, rate.clone())];
     admin.alter_configs(Kind::Broker, brokers.iter().map(|id| (id.to_string(), changes()))).await?;
-    print(&format!("The inter-broker throttle limit was set to {rate} B/s\n"));
+    _ = print(&format!("The inter-broker throttle limit was set to {rate} B/s\n"));
     Ok(())
 }
 
@@ -77,7 +77,7 @@ pub(super) async fn between_dirs(
 ) -> Result<(), AdminError> {
     let change = || vec![(DIRS_RATE.to_owned(), Some(bytes_per_s.to_string()))];
     admin.alter_configs(Kind::Broker, brokers.iter().map(|id| (id.to_string(), change()))).await?;
-    print(&format!("The replica-alter-dir throttle limit was set to {bytes_per_s} B/s\n"));
+    _ = print(&format!("The replica-alter-dir throttle limit was set to {bytes_per_s} B/s\n"));
     Ok(())
 }
 
@@ -97,14 +97,14 @@ pub(super) async fn clear(
     let down: BTreeSet<_> = wanted.values().flatten().filter(|id| !brokers.contains(id)).collect();
     let plural = |n: usize| if n == 1 { "" } else { "s" };
     let (s, ids) = (plural(brokers.len()), args::joined(&brokers));
-    print(&format!("Clearing broker-level throttles on broker{s} {ids}\n"));
+    _ = print(&format!("Clearing broker-level throttles on broker{s} {ids}\n"));
     let rates = [LEADER_RATE, FOLLOWER_RATE, DIRS_RATE];
     admin
         .alter_configs(Kind::Broker, brokers.iter().map(|id| (id.to_string(), none(&rates))))
         .await?;
     let topics: BTreeSet<&str> = wanted.keys().map(|tp| tp.topic.as_str()).collect();
     let (s, names) = (plural(topics.len()), args::joined(&topics));
-    print(&format!("Clearing topic-level throttles on topic{s} {names}\n"));
+    _ = print(&format!("Clearing topic-level throttles on topic{s} {names}\n"));
     let replicas = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
     admin
         .alter_configs(Kind::Topic, topics.iter().map(|t| ((*t).to_owned(), none(&replicas))))

@@ -45,7 +45,7 @@ pub(super) async fn verify(
     };
     let (dirs_text, dirs_move) = of_dirs(&wanted.dirs, &dirs);
     let text = format!("{}{dirs_text}\n", of_partitions(&wanted.replicas, &moves, &current));
-    output::report(&text, || {
+    _ = output::report(&text, || {
         let partitions = wanted.replicas.iter().map(|(tp, target)| {
             json!({
                 "topic": tp.topic, "partition": tp.partition, "inProgress": moves.contains_key(tp),

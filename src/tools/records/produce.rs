@@ -201,7 +201,7 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
     if acknowledged > 0
         && let Err(why) = writer.source.refresh().await
     {
-        writer.report(&receipts.borrow(), ExitCode::FAILURE);
+        _ = writer.report(&receipts.borrow(), ExitCode::FAILURE);
         return Err(format!("{why}\nThe topic may lack the records that were written."));
     }
     Ok(writer.report(&receipts.borrow(), code))

@@ -276,7 +276,7 @@ fn check(remote: &Remote, given: &Given) -> Result<String, Error> {
         (given.post(remote, "/compatibility")?, given.file.display(), &given.subject);
     let is_compatible = verdict["is_compatible"] == true;
     let messages = &verdict["messages"];
-    output::report_json(
+    _ = output::report_json(
         || json!({ "subject": subject, "compatible": is_compatible, "reasons": messages }),
     );
 
@@ -364,7 +364,7 @@ impl Other {
             Some(remote) => {
                 let Copied { versions, configs } =
                     all.write_to_registry(remote, self.on_conflict(), self.dry_run)?;
-                output::report_json(
+                _ = output::report_json(
                     || json!({ "dryRun": self.dry_run, "missing": versions, "configs": configs }),
                 );
 
@@ -375,7 +375,9 @@ impl Other {
             }
             None => {
                 all.write_to_directory(Path::new(&self.place), self.dry_run)?;
-                output::report_json(|| json!({ "dryRun": self.dry_run, "directory": self.place }));
+                _ = output::report_json(
+                    || json!({ "dryRun": self.dry_run, "directory": self.place }),
+                );
                 format!("{verb} {summary} to {}. {scope}\n", self.place)
             }
         })

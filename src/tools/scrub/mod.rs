@@ -79,7 +79,6 @@ impl Partition {
 }
 
 /// Scrubs the cluster at `servers` and prints the result.
-#[must_use]
 pub fn run(servers: &str, config: Option<&Path>, scope: &Scope, options: &SkipOptions) -> ExitCode {
     let done = admin::run(async {
         let properties = ClientProperties::read(config).map_err(AdminError::Usage)?;

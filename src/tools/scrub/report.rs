@@ -57,7 +57,6 @@ pub struct Report {
 
 impl Report {
     /// Prints the report. Succeeds only if everything was checked and is intact.
-    #[must_use]
     pub fn print(&self) -> ExitCode {
         let corrupt =
             self.corrupt.iter().map(|(what, fix)| format!("{what}\n  fix: {fix}")).collect();
@@ -80,7 +79,7 @@ impl Report {
             (true, false) => ("incomplete", ExitCode::FAILURE),
             (false, _) => ("corrupt", ExitCode::FAILURE),
         };
-        output::report(&format!("{out}Result: {result}\n"), || self.to_json(result));
+        _ = output::report(&format!("{out}Result: {result}\n"), || self.to_json(result));
         code
     }
 

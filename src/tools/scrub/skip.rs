@@ -63,9 +63,9 @@ pub(super) async fn run(
     }
     let (name, lost) = (&partition.name, subtract(corrupt, &readable));
     for (id, why) in &brokers.failed {
-        print(&format!("NOT CHECKED: broker {id} has a replica of {name}, but {why}\n"));
+        _ = print(&format!("NOT CHECKED: broker {id} has a replica of {name}, but {why}\n"));
     }
-    output::report_json(|| {
+    _ = output::report_json(|| {
         let ranges = lost.iter().map(|range| json!({ "from": range.start, "to": range.end }));
         json!({
             "topic": topic, "partition": partition.state.partition_index,
@@ -83,13 +83,13 @@ pub(super) async fn run(
             ),
         });
     }
-    print(&format!(
+    _ = print(&format!(
         "No available replica of {name} has these records. Skipping loses them permanently:\n"
     ));
     for range in &lost {
-        print(&format!("  offsets {} to {}\n", range.start, range.end - 1));
+        _ = print(&format!("  offsets {} to {}\n", range.start, range.end - 1));
     }
-    print(&consequences(admin, topic).await);
+    _ = print(&consequences(admin, topic).await);
     warn_of_strays(admin, name).await;
     if !brokers.failed.is_empty() && !options.ignore_unavailable_replicas {
         return Ok(fail(
@@ -120,7 +120,7 @@ pub(super) async fn run(
                 )));
             }
         }
-        print(&format!("Skipped on broker {id}.\n"));
+        _ = print(&format!("Skipped on broker {id}.\n"));
     }
     Ok(scrub(admin, scope).await?.print())
 }

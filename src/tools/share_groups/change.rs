@@ -76,7 +76,7 @@ pub(super) async fn reset(admin: &mut Admin, a: &Arguments) -> Result<(), AdminE
         alter(admin, &id, &offsets).await?;
     }
     let offsets = BTreeMap::from([(id, offsets)]);
-    print(&match a.export && !a.json {
+    _ = print(&match a.export && !a.json {
         true => plan::text(&offsets, false) + "\n",
         false => new_offsets::text(offsets, a.json),
     });
@@ -113,7 +113,7 @@ pub(super) async fn delete_offsets(admin: &mut Admin, a: &Arguments) -> Result<(
         vec![topic.into(), status.into()]
     });
     let table = Table { columns, rows: rows.collect() };
-    print(&if a.json {
+    _ = print(&if a.json {
         json(table.objects())
     } else {
         format!("\n{}\n", table.lines().join("\n"))
@@ -157,15 +157,15 @@ pub(super) async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), Admin
     }
     let done = done.join(", ");
     if failed.is_empty() {
-        print(&format!("Deletion of requested share groups ({done}) was successful.\n"));
+        _ = print(&format!("Deletion of requested share groups ({done}) was successful.\n"));
         return Ok(());
     }
     error("Deletion of some share groups failed:");
     for (id, why) in failed {
-        print(&format!("* Group '{id}' could not be deleted due to: {why}\n"));
+        _ = print(&format!("* Group '{id}' could not be deleted due to: {why}\n"));
     }
     if !done.is_empty() {
-        print(&format!("\nThese share groups were deleted successfully: {done}\n"));
+        _ = print(&format!("\nThese share groups were deleted successfully: {done}\n"));
     }
     Ok(())
 }

@@ -69,7 +69,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
         if a.json {
             objects.extend(table.objects());
         } else if !table.rows.is_empty() {
-            print(&format!("\n{}\n", table.lines().join("\n")));
+            _ = print(&format!("\n{}\n", table.lines().join("\n")));
         }
     }
 
@@ -77,7 +77,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     let offline = leaderless(admin, &without_lag).await?;
     output::warn(Gap::partitions(offline));
     if a.json {
-        print(&json(objects));
+        _ = print(&json(objects));
     }
     Ok(())
 }

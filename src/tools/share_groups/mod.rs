@@ -246,13 +246,13 @@ async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     let states = states.collect::<Result<Vec<_>, _>>()?;
     let groups = output::accept_list(share_groups(admin, &states).await?);
     if a.state.is_none() && !a.json {
-        print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
+        _ = print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
         return Ok(());
     }
     let columns = vec![("GROUP", Width::AtLeast(15)), ("STATE", Width::Fixed(0))];
     let rows = groups.into_iter().map(|g| vec![g.group_id.into(), g.group_state.into()]).collect();
     let table = Table { columns, rows };
-    print(&if a.json { json(table.objects()) } else { table.lines().join("\n") + "\n" });
+    _ = print(&if a.json { json(table.objects()) } else { table.lines().join("\n") + "\n" });
     Ok(())
 }
 

@@ -133,7 +133,7 @@ pub(super) async fn groups(admin: &mut Admin, a: &Arguments) -> Result<(), Admin
     show_deleted("streams", results, a.json);
     let deleted = delete_internal(admin, &internal.iter().map(String::as_str).collect()).await?;
     if deleted && !owners.is_empty() && !a.json {
-        print(&format!(
+        _ = print(&format!(
             "Deletion of associated internal topics of the streams groups ({}) was successful.\n",
             owners.join(", ")
         ));

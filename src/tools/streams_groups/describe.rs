@@ -70,11 +70,11 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
         if a.json {
             objects.extend(table.objects());
         } else if !table.rows.is_empty() {
-            print(&format!("{}\n", table.lines().join("\n")));
+            _ = print(&format!("{}\n", table.lines().join("\n")));
         }
     }
     if a.json {
-        print(&json(objects));
+        _ = print(&json(objects));
     }
     Ok(())
 }

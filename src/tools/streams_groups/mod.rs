@@ -171,7 +171,7 @@ pub(super) async fn described(
 async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     let groups = accept_list(streams_groups(admin).await?);
     let Some(states) = a.state.as_deref().or_else(|| a.json.then_some("")) else {
-        print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
+        _ = print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
         return Ok(());
     };
     let states: Vec<&str> = states.split(',').map(str::trim).filter(|s| !s.is_empty()).collect();
@@ -189,7 +189,7 @@ async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
         columns: vec![("GROUP", Width::AtLeast(15)), ("STATE", Width::Fixed(0))],
         rows: rows.map(|g| vec![g.group_id.into(), g.group_state.into()]).collect(),
     };
-    print(&if a.json { json(table.objects()) } else { table.lines().join("\n") + "\n" });
+    _ = print(&if a.json { json(table.objects()) } else { table.lines().join("\n") + "\n" });
     Ok(())
 }
 

@@ -25,7 +25,7 @@ const SINK: i8 = 3;
 /// Shows the topology of a group.
 pub(super) fn show(group: &StreamsGroupDescribed) {
     if let Some(description) = &group.topology_description {
-        print(&(text(description) + "\n"));
+        _ = print(&(text(description) + "\n"));
         return;
     }
     note(&format!(
@@ -35,7 +35,7 @@ pub(super) fn show(group: &StreamsGroupDescribed) {
     ));
     let table = topics(group);
     if !table.rows.is_empty() {
-        print(&format!("{}\n", table.lines().join("\n")));
+        _ = print(&format!("{}\n", table.lines().join("\n")));
     }
 }
 

@@ -169,7 +169,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     }
     let mut out = String::new();
     let done = carry_out(admin, &arguments, &mut out);
-    print(&out);
+    _ = print(&out);
     done.unwrap_or_else(|e| print_failure("Error while executing topic command : ", &e.to_string()))
 }
 

@@ -40,9 +40,19 @@ fn is_public(visibility: &Visibility) -> bool {
     matches!(visibility, Visibility::Public(_))
 }
 
+fn describe_receiver(receiver: &syn::Receiver) -> String {
+    match &receiver.kind {
+        syn::ReceiverKind::Reference(and, lifetime, mutability) => {
+            text(&quote::quote!(#and #lifetime #mutability Self))
+        }
+        syn::ReceiverKind::Typed(_, typed) => text(typed),
+        _ => "Self".to_owned(),
+    }
+}
+
 fn describe_call(signature: &Signature) -> String {
     let arguments = signature.inputs.iter().map(|argument| match argument {
-        FnArg::Receiver(receiver) => text(&receiver.ty),
+        FnArg::Receiver(receiver) => describe_receiver(receiver),
         FnArg::Typed(typed) => text(&typed.ty),
     });
     let arguments = arguments.collect::<Vec<_>>().join(", ");
@@ -100,7 +110,7 @@ fn describe_trait_item(item: &TraitItem) -> Vec<String> {
 }
 
 fn describe_impl(block: &ItemImpl) -> Vec<String> {
-    if let Some((_, name, _)) = &block.trait_ {
+    if let Some((name, _)) = &block.trait_ {
         return vec![format!("impl {}", text(name))];
     }
 

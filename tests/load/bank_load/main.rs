@@ -120,6 +120,8 @@ impl Args {
         }
         config
             .set("bootstrap.servers", &self.bootstrap)
+            // See "Known client issues" in docs/compatibility.md.
+            .set("metadata.recovery.strategy", "none")
             .set("socket.timeout.ms", "3000")
             .set("topic.metadata.refresh.fast.interval.ms", "20")
             .set("reconnect.backoff.ms", "20")

@@ -37,6 +37,8 @@ type Named = fn(&BorrowedMessage<'_>) -> String;
 pub(crate) fn client(bootstrap: &str) -> anyhow::Result<BaseConsumer> {
     Ok(ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
+        // See "Known client issues" in docs/compatibility.md.
+        .set("metadata.recovery.strategy", "none")
         .set("group.id", "reader")
         .set("enable.auto.commit", "false")
         .set("auto.offset.reset", "error")

@@ -206,6 +206,8 @@ fn check(args: &Args) -> anyhow::Result<()> {
     }
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", &args.bootstrap)
+        // See "Known client issues" in docs/compatibility.md.
+        .set("metadata.recovery.strategy", "none")
         .set("group.id", "compaction-check")
         .set("enable.auto.commit", "false")
         .create()?;

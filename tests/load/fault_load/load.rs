@@ -208,6 +208,8 @@ pub(crate) fn preload(args: &PreloadArgs) -> anyhow::Result<()> {
 pub(crate) fn read_back(bootstrap: &str, topic: &str, checker: &mut Checker) -> anyhow::Result<()> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
+        // See "Known client issues" in docs/compatibility.md.
+        .set("metadata.recovery.strategy", "none")
         .set("group.id", "check")
         .set("enable.auto.commit", "false")
         .set("auto.offset.reset", "error")

@@ -20,6 +20,8 @@ pub(super) fn config(servers: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", servers);
     config.set("retry.backoff.ms", "20").set("reconnect.backoff.max.ms", "200");
+    // See "Known client issues" in docs/compatibility.md.
+    config.set("metadata.recovery.strategy", "none");
     config.set_log_level(RDKafkaLogLevel::Emerg);
     config
 }

@@ -7,9 +7,9 @@ impl World {
     /// What keeps the cluster from being whole, if anything.
     pub fn what_is_missing(&mut self) -> Option<String> {
         let image = self.quorum.image().clone();
-        for b in 0..self.brokers.len() {
-            let running = self.brokers[b].life.as_ref().is_some_and(|l| l.running);
-            let known = image.brokers().get(self.brokers[b].id);
+        for (b, broker) in self.brokers.iter().enumerate() {
+            let running = broker.life.as_ref().is_some_and(|l| l.running);
+            let known = image.brokers().get(broker.id);
             if !running || known.is_none_or(|k| k.fenced) {
                 return Some(format!("broker {b} is not back: running {running}, {known:?}"));
             }

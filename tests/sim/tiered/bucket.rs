@@ -42,7 +42,10 @@ pub async fn request<T: Send + 'static>(
     sleep(before).await;
     let done = match fate {
         0 => None,
-        1 => Some(effect()).filter(|_| false),
+        1 => {
+            _ = effect();
+            None
+        }
         2 => {
             tokio::spawn(async move {
                 sleep(after * 20).await;

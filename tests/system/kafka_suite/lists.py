@@ -44,7 +44,7 @@ class Result(NamedTuple):
     detail: str
 
     @classmethod
-    def parse(cls, line: str) -> "Result":
+    def parse(cls, line: str) -> Result:
         outcome, case, seconds, detail = line.split("\t", 3)
         return cls(outcome, case, float(seconds), detail)
 

@@ -48,7 +48,7 @@ class Record(NamedTuple):
     value: str
 
     @classmethod
-    def parse(cls, line: bytes) -> "Record":
+    def parse(cls, line: bytes) -> Record:
         # Changelogs are binary, and kcat escapes only control characters.
         row = json.loads(line.decode("latin-1"))
         return cls(row["partition"], row["offset"], row["ts"], row["key"], row["payload"])
@@ -111,7 +111,7 @@ def file_connectors() -> Path:
     jars = CACHE / f"connect-file-{KAFKA}"
     with packages.lock():
         if not (jars / ".complete").exists():
-            packages.fetch("Maven", "mvn", "-B", "-q", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy",
+            packages.fetch("Maven", "mvn", "-B", "-q", "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy",
                            f"-Dartifact=org.apache.kafka:connect-file:{KAFKA}", f"-DoutputDirectory={jars}")
             packages.complete(jars)
     return jars

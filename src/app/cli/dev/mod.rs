@@ -155,7 +155,7 @@ async fn serve(cluster: &mut Cluster, arguments: &Arguments) -> Result<(), Strin
     if arguments.control {
         return control::serve(cluster).await;
     }
-    print(&welcome::text(cluster));
+    _ = print(&welcome::text(cluster));
     match cluster.report_exits().await {}
 }
 

@@ -68,7 +68,7 @@ pub(super) fn dump(
                 if options.max_bytes.is_none() {
                     let at = batches.pos();
                     let name = path.file_name().unwrap_or_default().display();
-                    print(&format!("Found {} invalid bytes at the end of {name}\n", len - at));
+                    _ = print(&format!("Found {} invalid bytes at the end of {name}\n", len - at));
                     out.damage.push(format!("position {at}: {why}"));
                 }
                 break;
@@ -87,7 +87,7 @@ pub(super) fn dump(
         {
             out.damage.push(format!("batch at position {position}: {why}"));
         }
-        print(&text);
+        _ = print(&text);
     }
     Ok(out)
 }

@@ -102,7 +102,7 @@ pub(super) fn dump_offsets(path: &Path, options: &Options) -> io::Result<Mismatc
     let segment = Segment::beside(path)?;
     let bytes = OsFs.read(path, INDEX_BYTES_MAX)?;
     if bytes.len() < OFFSET_ENTRY {
-        print(&format!("{} is empty.\n", path.display()));
+        _ = print(&format!("{} is empty.\n", path.display()));
         return Ok(out);
     }
     let last = offsets(segment.base, &bytes).last();
@@ -127,7 +127,7 @@ pub(super) fn dump_offsets(path: &Path, options: &Options) -> io::Result<Mismatc
             );
         }
     }
-    print(&text);
+    _ = print(&text);
     Ok(out)
 }
 
@@ -143,7 +143,7 @@ fn sane(path: &Path, segment: &Segment, rest: usize, last: Option<Offset>) -> io
             segment.base
         ));
     }
-    print(&format!("{} passed sanity check.\n", path.display()));
+    _ = print(&format!("{} passed sanity check.\n", path.display()));
     Ok(())
 }
 
@@ -191,7 +191,7 @@ pub(super) fn dump_times(path: &Path, options: &Options) -> io::Result<Mismatche
         }
         before = time;
     }
-    print(&text);
+    _ = print(&text);
     Ok(out)
 }
 
@@ -207,7 +207,7 @@ pub(super) fn dump_transactions(path: &Path) -> io::Result<()> {
     for (n, entry) in entries.iter().enumerate() {
         let (version, fields) = entry.split_at(2);
         if version != [0, 0] {
-            print(&text);
+            _ = print(&text);
             return damaged(format!("position {}: unsupported entry version", n * TXN_ENTRY));
         }
         let names = ["producerId", "firstOffset", "lastOffset", "lastStableOffset"];
@@ -220,7 +220,7 @@ pub(super) fn dump_transactions(path: &Path) -> io::Result<()> {
         }
         text += &output::render(line + "\n", || object);
     }
-    print(&text);
+    _ = print(&text);
     match rest.len() {
         0 => Ok(()),
         left => damaged(format!("the last entry is truncated: {left} of {TXN_ENTRY} bytes")),
@@ -279,6 +279,6 @@ pub(super) fn dump_producers(path: &Path) -> io::Result<()> {
         }
         text.push('\n');
     }
-    print(&text);
+    _ = print(&text);
     Ok(())
 }

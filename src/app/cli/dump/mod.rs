@@ -130,7 +130,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     // What is odd is told at the end, when all files were printed.
     let (mut told, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for path in &arguments.files {
-        output::report(
+        _ = output::report(
             &format!("Dumping {}\n", path.display()),
             || json!({ "type": "file", "path": path.to_string_lossy() }),
         );
@@ -182,7 +182,7 @@ fn dump(
     match name.rsplit_once('.').map_or("", |(_, suffix)| suffix) {
         names::LOG | "checkpoint" => {
             let bad = |e| io::Error::new(io::ErrorKind::InvalidInput, e);
-            print(&data::title(&name).map_err(bad)?);
+            _ = print(&data::title(&name).map_err(bad)?);
             let odd = data::dump(path, OsFs.open(path, OpenMode::Read)?, options, decoder)?;
             if !odd.gaps.is_empty() {
                 told.push(format!("Non-consecutive offsets in {}", path.display()));

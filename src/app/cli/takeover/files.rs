@@ -85,11 +85,11 @@ pub(super) fn plan(
         let failed = |e: std::io::Error| format!("{}: {e}", path.display());
         // That broker may have written it from its own file.
         if *id != own && OsFs.stat(&path).map_err(failed)?.is_some() {
-            print(&format!("kept {}\n", path.display()));
+            _ = print(&format!("kept {}\n", path.display()));
             continue;
         }
         write(&path, text, owner).map_err(failed)?;
-        print(&format!("wrote {}\n", path.display()));
+        _ = print(&format!("wrote {}\n", path.display()));
         if *id != own {
             notes.push(format!(
                 "the file of broker {id} is derived from this one: check it there, or run this \

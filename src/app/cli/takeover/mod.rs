@@ -240,7 +240,7 @@ fn show(node: &Node<'_>, plan: &takeover::Plan) -> bool {
         };
         json!({ "kind": kind, "message": finding.text })
     });
-    output::report(&text, || {
+    _ = output::report(&text, || {
         json!({
             "ok": plan.findings.can_go(), "nodeId": node.config.node_id.0,
             "clusterId": plan.cluster_id.to_string(), "from": from, "to": to,
@@ -273,7 +273,7 @@ fn plan(a: &Plan) -> Result<ExitCode, String> {
             // The export holds passwords and SCRAM keys.
             process::keep_files_private();
             let path = stopped.export(&plan, dir).map_err(|e| e.to_string())?;
-            print(&format!("wrote {}\n", path.display()));
+            _ = print(&format!("wrote {}\n", path.display()));
         }
         Ok(can_go.then(|| (plan.way, a.on.options(a.on.config.as_deref()))))
     })?;
@@ -325,7 +325,7 @@ fn verify(a: &Verify) -> Result<ExitCode, String> {
     if differs.is_empty() {
         return Ok(output::report(&format!("all {} are the same\n", now.len()), data));
     }
-    output::report(&differs, data);
+    _ = output::report(&differs, data);
     Ok(ExitCode::FAILURE)
 }
 

@@ -216,11 +216,11 @@ impl<'a> Node<'a> {
             let is_new = if way == Way::ToVltava { node.run(from) } else { node.rollback(from) }
                 .map_err(text)?;
             if let Some(plan) = plan.filter(|_| is_told) {
-                print(&plan.findings.to_string());
+                _ = print(&plan.findings.to_string());
             } else if is_told && way == Way::ToKafka {
                 let mut outstanding = Findings::default();
                 self.judge_edits(&mut outstanding)?;
-                print(&outstanding.to_string());
+                _ = print(&outstanding.to_string());
             }
             Ok(is_new)
         };

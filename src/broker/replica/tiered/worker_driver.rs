@@ -189,7 +189,7 @@ impl Worker<'_> {
     /// After a quorum recovery the bucket may be ahead of the head.
     async fn find(&self, view: &LeaderView, head: &Head, folder: &Folder) -> Result<Head, String> {
         // A recovery gives a partition without a head one that starts at 0.
-        let known = |end| Some(head.start..end).filter(|_| end > 0 || head.has_segments());
+        let known = |end| (end > 0 || head.has_segments()).then_some(head.start..end);
         let found = |end| newest_after(self.tier, folder, known(end), head);
         let mut newest = found(head.start).await.map_err(text)?;
         let end = newest.found.as_ref().map_or(head.start, |(found, ..)| found.end());

@@ -31,6 +31,7 @@ const RECORDED_VOTERS: i32 = 1;
 ///
 /// # Errors
 /// A command for the controller, given back.
+#[expect(clippy::result_large_err, reason = "most commands are given back, and need no box")]
 pub(super) async fn answer(
     quorum: &Quorum,
     command: SubmitCommand,

@@ -17,7 +17,7 @@ use std::{
 use bytes::Bytes;
 use prost::Message as _;
 use redb::{
-    Database, Durability, ReadableDatabase as _, ReadableTable as _, StorageBackend,
+    BackendError, Database, Durability, ReadableDatabase as _, ReadableTable as _, StorageBackend,
     TableDefinition, WriteTransaction,
 };
 
@@ -214,20 +214,20 @@ pub(crate) fn partitions(image: &Image) -> i64 {
 struct Backend(Arc<dyn File>);
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.len()?)
     }
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, offset)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read_exact_at(out, offset)?)
     }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(len)?)
     }
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync()?)
     }
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(&[data], offset)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write_all_at(&[data], offset)?)
     }
 }
 

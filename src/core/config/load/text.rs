@@ -54,12 +54,12 @@ fn unmarked_utf16(bytes: &[u8]) -> Option<Order> {
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units = bytes.chunks_exact(2).filter_map(|b| b.try_into().ok()).map(unit);
+    let units = bytes.as_chunks().0.iter().copied().map(unit);
     char::decode_utf16(units).map(|c| c.unwrap_or(UNREADABLE)).collect()
 }
 
 fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> String {
-    let units = bytes.chunks_exact(4).filter_map(|b| b.try_into().ok()).map(unit);
+    let units = bytes.as_chunks().0.iter().copied().map(unit);
     units.map(|c| char::from_u32(c).unwrap_or(UNREADABLE)).collect()
 }
 

@@ -13,7 +13,7 @@ use crate::{
 /// Each key by a producer of its own, whose last batch stays as a header. `|` ends a segment.
 fn cleaned(keys: &str) -> Log {
     let mut log = new_log(&sim(1), &compacting());
-    for (producer, key) in (0..).zip(keys.bytes().chain([b'|'])) {
+    for (producer, key) in (0..).zip(keys.bytes().chain(*b"|")) {
         if key == b'|' {
             log.roll(log.log_end_offset(), at(1)).unwrap();
             continue;

@@ -154,7 +154,7 @@ struct Helper<'a>(&'a AtomicUsize);
 impl<'a> Helper<'a> {
     fn hire(hired: &'a AtomicUsize) -> Option<Self> {
         let one_more = |count| (count < HELPERS_MAX).then_some(count + 1);
-        hired.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        hired.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         Some(Self(hired))
     }
 }

@@ -86,7 +86,7 @@ pub fn entries(bytes: &[u8]) -> Option<impl Iterator<Item = (i64, ProducerEntry)
     if version != VERSION || !fits || crc32c(bytes.get(CRC_FROM..)?) != crc {
         return None;
     }
-    Some(body.chunks_exact(ENTRY_BYTES).filter_map(decode_entry))
+    Some(body.as_chunks::<ENTRY_BYTES>().0.iter().filter_map(|entry| decode_entry(entry)))
 }
 
 /// The CRC in a snapshot's header.

@@ -161,7 +161,7 @@ fn text(tag: Tag, bytes: &[u8]) -> Option<String> {
         }
         Tag::TeletexString => Some(bytes.iter().copied().map(char::from).collect()),
         Tag::BmpString => {
-            let units = bytes.chunks_exact(2).filter_map(|b| b.try_into().ok());
+            let units = bytes.as_chunks().0.iter().copied();
             let units: Vec<u16> = units.map(u16::from_be_bytes).collect();
             Some(String::from_utf16_lossy(&units))
         }

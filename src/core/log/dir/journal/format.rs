@@ -126,7 +126,7 @@ impl PageBuffer {
         let start = self.0.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
         let out = &mut self.0[start..][..pages * PAGE_BYTES];
         let mut payloads = commit.chunks(PAYLOAD_BYTES);
-        for (number, page) in out.chunks_exact_mut(PAGE_BYTES).enumerate() {
+        for (number, page) in out.as_chunks_mut::<PAGE_BYTES>().0.iter_mut().enumerate() {
             let payload = payloads.next().unwrap_or_default();
             let (used, padding) = page.split_at_mut(PAGE_HEADER_BYTES + payload.len());
             used[4..12].copy_from_slice(&generation.to_be_bytes());
@@ -173,7 +173,8 @@ pub(super) struct Contents {
 
 impl Contents {
     pub(super) fn parse(file: &[u8]) -> Self {
-        let mut pages = file.chunks_exact(PAGE_BYTES).map(Page::parse).zip(1_usize..);
+        let (pages, _) = file.as_chunks::<PAGE_BYTES>();
+        let mut pages = pages.iter().map(|page| Page::parse(page)).zip(1_usize..);
         let headers = pages.by_ref().take(HEADER_PAGES).filter_map(|(page, _)| page);
         let named = headers.map(|page| page.generation).max();
         // Without its header, the newest commits must still be compared with the segments.
