@@ -11,8 +11,6 @@ use crate::tools::output;
 use crate::wire::tier::{TierRequest, action};
 
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
-const AFTER_CLAIM: &str = "If the backup is on, run `vltava backup now`: a restore uses the newest \
-                           point, which may be the other cluster's.";
 
 /// Claim the cluster's bucket, repair its lists of segments, or remove unknown objects. `vltava
 /// doctor` says when one is needed.
@@ -93,7 +91,7 @@ async fn claim(cluster: &Cluster, force: bool) -> Result<ExitCode, AdminError> {
     loop {
         let response = admin.tier(&request).await?;
         if response.is_owner {
-            let text = format!("{}\n{AFTER_CLAIM}\n", response.notes.join("\n"));
+            let text = format!("{}\n", response.notes.join("\n"));
             return Ok(output::report(&text, || json!({ "owner": true, "notes": response.notes })));
         } else if !std::mem::replace(&mut is_announced, true) {
             eprintln!("Waiting up to 31 s to see whether another cluster is using the bucket");
@@ -150,7 +148,7 @@ async fn order(scope: &Scope, request: TierRequest, nothing: &str) -> Result<Exi
 
     let is_dry_run = !request.execute && (request.skip || request.action == action::CLEAN);
     let Findings { notes, problems } = findings;
-    output::report_json(|| {
+    _ = output::report_json(|| {
         json!({
             "ok": problems.is_empty(), "dryRun": is_dry_run, "notes": notes, "problems": problems,
         })

@@ -3,9 +3,9 @@
 //! It also shows restore points that began later: without them in the metadata, no more would be
 //! written, and retention would delete remote segments that they need.
 //!
-//! After a recovery the leaders adopt the uploads that their heads lack. Those of a cluster from
-//! which the bucket was taken back would replace this cluster's records, and no object names its
-//! writer. So the heads stay if such uploads may exist, and the metadata is known to be recent.
+//! After a recovery the leaders adopt the uploads that their heads lack. But metadata that has a
+//! claim or a restore also has every earlier upload of its own. So if a partition's newest root is
+//! from before that, it is another cluster's or was given up, and the head stays.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use super::survey::Survey;
 use crate::{
-    backup::{Bucket, point::Point},
-    base::Uuid,
+    backup::Bucket,
+    base::{PartitionId, Uuid},
     config::{
         ServerConfig,
         tier::{BACKUP_AGE, Location},
@@ -31,10 +31,13 @@ use crate::{
         record::Partition,
         tiers::{self, ENABLE, Head, Key, TierRecord, is_tiered},
     },
-    net::bucket::StoreError,
     node::tier_driver::with_bucket,
     pb::backup::State,
-    tier::{names, owner_driver::Owner, ownership::Token},
+    tier::{
+        names::{self, WriterTag},
+        owner_driver::Owner,
+        ownership::Token,
+    },
 };
 
 /// What a broker has found in its bucket.
@@ -51,33 +54,47 @@ pub(super) struct Seen {
     /// The timeline of those points, which is 0 unless the cluster was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeline: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    taken_back: Option<TakenBack>,
+    /// The newest roots that are from before `lineage`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier_roots: Vec<Root>,
+    /// Those of `tiered` that have only such roots.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    tiered_earlier: BTreeSet<[u8; 16]>,
 }
 
-/// The owner has taken the bucket back, and still has points from before. Until those expire,
-/// `bucket clean` leaves the other cluster's uploads.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct TakenBack {
-    /// It changes whenever a broker restarts.
-    token: String,
-    /// Of the newest point since, or 0.
-    metadata_offset: i64,
+struct Root {
+    topic_id: [u8; 16],
+    partition: PartitionId,
+    name: String,
 }
 
-impl TakenBack {
-    /// Whether nothing shows that `image` is from old disks or a snapshot.
-    fn is_recent(&self, image: &Image) -> bool {
-        image.tiers().owner().is_some_and(|token| **token == *self.token)
-            && self.metadata_offset <= image.position.offset
+impl Seen {
+    /// Whether `image` has the last claim or restore.
+    fn has_lineage_of(&self, image: &Image) -> bool {
+        let lineage = image.tiers().owner().map(|token| Token::parse(token).lineage);
+        lineage.is_some() && self.lineage.as_deref() == lineage
     }
 }
 
-/// Whether another cluster had the bucket between two times of its owner. `owners` is oldest first.
-fn is_taken_back(owners: &[Owner]) -> bool {
-    let Some(owner) = owners.last() else { return false };
-    let mut since = owners.iter().skip_while(|other| other.cluster_id != owner.cluster_id);
-    since.any(|other| other.cluster_id != owner.cluster_id)
+/// The name of each partition's newest root. `lists` are the paths below [`names::LISTS`].
+fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
+    let mut newest = BTreeMap::<Key, &str>::new();
+    for path in lists {
+        let name = path.rsplit('/').next().filter(|name| names::is_root(name));
+        if let Some((key, name)) = names::key_of_list(path).zip(name) {
+            newest.entry(key).and_modify(|root| *root = name.max(root)).or_insert(name);
+        }
+    }
+    newest
+}
+
+/// Whether a lineage before that of the last of `owners` has written the list `name`.
+fn is_earlier(name: &str, owners: &[Owner]) -> bool {
+    let mut tags =
+        owners.iter().map(|owner| WriterTag::of_lineage(Token::parse(&owner.token).lineage));
+    let own = tags.next_back();
+    WriterTag::of_list(name).is_some_and(|tag| Some(tag) != own && tags.any(|other| other == tag))
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -105,30 +122,23 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
 
         let newest = Bucket(tier).newest().await.map_err(failed)?;
         let has_points = lineage.is_some() && !newest.numbers.is_empty();
-        let is_own = |point: &Point| {
+        let own = newest.point.filter(|point| {
             point.body.metadata.as_ref().is_some_and(|m| Some(&m.lineage) == lineage.as_ref())
-        };
-        let has_earlier_points = match newest.numbers.first().filter(|_| is_taken_back(&owners)) {
-            None => false,
-            Some(oldest) => match Bucket(tier).point(*oldest).await {
-                Err(e @ StoreError::Failed(..)) => return Err(failed(e)),
-                point => !point.is_ok_and(|point| is_own(&point)),
-            },
-        };
-
-        let own = newest.point.filter(is_own).map(|point| point.body);
-        let metadata = own.as_ref().and_then(|body| body.metadata.as_ref());
-        let taken_back = owner.filter(|_| has_earlier_points).map(|owner| TakenBack {
-            token: owner.token.clone(),
-            metadata_offset: metadata.map_or(0, |metadata| metadata.metadata_offset),
         });
-        Ok(Seen {
-            tiered,
-            lineage,
-            has_points,
-            timeline: own.map(|body| body.timeline),
-            taken_back,
-        })
+        let timeline = own.map(|point| point.body.timeline);
+
+        let (earlier, later): (Vec<_>, Vec<_>) =
+            newest_roots(&lists).into_iter().partition(|(_, name)| is_earlier(name, &owners));
+        let ids =
+            |roots: &[(Key, &str)]| roots.iter().map(|((id, _), _)| id.0).collect::<BTreeSet<_>>();
+        let tiered_earlier = &(&tiered & &ids(&earlier)) - &ids(&later);
+        let root = |((id, partition), name): (Key, &str)| Root {
+            topic_id: id.0,
+            partition,
+            name: name.to_owned(),
+        };
+        let earlier_roots = earlier.into_iter().map(root).collect();
+        Ok(Seen { tiered, lineage, has_points, timeline, earlier_roots, tiered_earlier })
     })
 }
 
@@ -189,8 +199,12 @@ fn resume_points(image: &Image, surveys: &[Survey]) -> [Record; 2] {
 /// lines for the report. The heads are left to [`unsettle`].
 pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<String>) {
     let (mut records, mut lines) = (Vec::new(), Vec::new());
-    let ids: BTreeSet<_> = surveys.iter().flat_map(|survey| &survey.bucket.tiered).collect();
-    for id in ids.into_iter().map(|id| Uuid(*id)) {
+    let own_tiered = |seen: &Seen| match seen.has_lineage_of(image) {
+        true => &seen.tiered - &seen.tiered_earlier,
+        false => seen.tiered.clone(),
+    };
+    let ids: BTreeSet<_> = surveys.iter().flat_map(|survey| own_tiered(&survey.bucket)).collect();
+    for id in ids.into_iter().map(Uuid) {
         let heads = || image.tiers().of_topic(id);
         // A head of another kind shows that tiering was turned off.
         if heads().any(|(_, head)| !head.is_backup) {
@@ -231,20 +245,25 @@ pub(super) fn unsettle(
     recovered: &Image,
     surveys: &[Survey],
 ) -> (Vec<Record>, Option<String>) {
-    let mut records = tiers::unsettled(recovered, tiers::State::Recovered);
-    if !surveys.iter().flat_map(|s| &s.bucket.taken_back).any(|taken| taken.is_recent(source)) {
-        return (records, None);
-    }
+    let seen = surveys.iter().map(|survey| &survey.bucket);
+    let roots = seen.filter(|seen| seen.has_lineage_of(source)).flat_map(|s| &s.earlier_roots);
+    let foreign = |root: &Root| {
+        let key = (Uuid(root.topic_id), root.partition);
+        let head = source.tiers().heads().get(&key)?;
+        (!head.is_backup && head.root != root.name).then_some(key)
+    };
+    let kept: BTreeSet<Key> = roots.filter_map(foreign).collect();
 
-    let is_known = |key: &Key| source.tiers().heads().get(key).is_some_and(|head| !head.is_backup);
-    records.retain(
-        |record| !matches!(record, Record::Tier(TierRecord::Head(key, _)) if is_known(key)),
-    );
-    let line = "found in the bucket: it was taken back from another cluster, so remote segments \
-                that this metadata lacks may not be adopted. If `vltava doctor` names some that \
-                are this cluster's, run `vltava backup now`, `vltava backup expire`, and \
-                recover again";
-    (records, Some(line.to_owned()))
+    let mut records = tiers::unsettled(recovered, tiers::State::Recovered);
+    records.retain(|r| !matches!(r, Record::Tier(TierRecord::Head(key, _)) if kept.contains(key)));
+    let line = (!kept.is_empty()).then(|| {
+        format!(
+            "found in the bucket: {} partition(s) have uploads from before this cluster's last \
+             claim or restore, which are not adopted",
+            kept.len()
+        )
+    });
+    (records, line)
 }
 
 #[cfg(test)]

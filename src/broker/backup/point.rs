@@ -142,14 +142,19 @@ impl Point {
     /// Whether the metadata `image` is a later state of its own, as far as the tier is concerned.
     pub(super) fn is_continued_by(&self, image: &Image) -> bool {
         let tiers = image.tiers();
-        let lineage = tiers.owner().map_or("", |token| Token::parse(token).lineage);
         let is_known = |(key, head): (&Key, &Head)| {
             let is_void = !head.has_segments() || head.gone_ms > 0;
             is_void || tiers.heads().get(key).is_some_and(|now| now.sequence >= head.sequence)
         };
+        self.is_since_last_claim(image) && self.heads().iter().all(is_known)
+    }
+
+    /// Whether the cluster of `image` has written it since its last restore or claim.
+    pub(super) fn is_since_last_claim(&self, image: &Image) -> bool {
+        let tiers = image.tiers();
+        let lineage = tiers.owner().map_or("", |token| Token::parse(token).lineage);
         Backups::of(tiers).state().is_some_and(|state| state.timeline == self.body.timeline)
             && self.body.metadata.as_ref().is_some_and(|metadata| metadata.lineage == lineage)
-            && self.heads().iter().all(is_known)
     }
 
     /// Whether a restore from it would get what one from `other` does.

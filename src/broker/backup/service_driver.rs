@@ -406,8 +406,9 @@ impl Service {
         let Some(rank) = schedule::rank(image, writer, self.table.node_id) else {
             return Mono::NEVER;
         };
+        // After a restore or a claim, the newest point can be another cluster's.
         let age_ms = match known.parent() {
-            Some(_) if !known.lacks_promoted(image) => {
+            Some(point) if point.is_since_last_claim(image) && !known.lacks_promoted(image) => {
                 i64::try_from(known.age_then_ms).unwrap_or(i64::MAX)
             }
             _ => i64::MAX,

@@ -14,8 +14,8 @@ use tokio::{
 };
 
 use super::{
-    Pace, cache, disk_driver::Disk, failures::Failures, hold::Kept, owner_driver, ownership::Watch,
-    points_driver::Points, read_driver,
+    Pace, cache, disk_driver::Disk, failures::Failures, hold::Kept, names::WriterTag, owner_driver,
+    ownership::Watch, points_driver::Points, read_driver,
 };
 use crate::{
     base::{
@@ -120,6 +120,8 @@ pub struct Tier {
     pub(super) downloads: Semaphore,
     pub(super) on_loaded: OnceLock<Box<dyn Fn(Key) + Send + Sync>>,
     pub(super) ownership: tokio::sync::Mutex<Option<owner_driver::Check>>,
+    /// Of the token in the last check of the owner, which precedes every write.
+    pub(super) writer: blocking::Mutex<Option<WriterTag>>,
     /// Set on a broker whose cluster has a keeper.
     pub(super) broker_epoch: OnceLock<watch::Receiver<i64>>,
     pub(super) heartbeats: blocking::Mutex<Option<Watch>>,
@@ -168,6 +170,7 @@ impl Tier {
             downloads: Semaphore::new(downloads),
             on_loaded: OnceLock::new(),
             ownership: tokio::sync::Mutex::default(),
+            writer: blocking::Mutex::default(),
             broker_epoch: OnceLock::new(),
             heartbeats: blocking::Mutex::default(),
             failures: blocking::Mutex::default(),

@@ -152,7 +152,9 @@ impl<'a> Edit<'a> {
 
     async fn write(&self, list: &List, suffix: &str) -> Result<String, StoreError> {
         let (content, (sequence, epoch)) = (list.encode_to_vec(), self.version);
-        let name = names::list_name(sequence, epoch, self.tier.entropy.uuid(), &content, suffix);
+        let random = self.tier.entropy.uuid();
+        let id = self.tier.writer.lock().map_or(random, |writer| writer.apply(random));
+        let name = names::list_name(sequence, epoch, id, &content, suffix);
         self.tier.store.put(&self.folder.list(&name), content.into()).await?;
         Ok(name)
     }

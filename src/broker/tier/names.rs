@@ -1,6 +1,8 @@
 //! The names of objects. Segments are named as by Aiven's `ObjectKeyFactory`; all else is in
 //! `vltava/`.
 
+use std::ops::Range;
+
 use crate::{
     base::{LeaderEpoch, Offset, Uuid},
     metadata::tiers::{Head, Key},
@@ -26,6 +28,9 @@ pub const LISTS: &str = "vltava/lists";
 pub(super) const METADATA: &str = "vltava/metadata";
 /// The folder of the restore points.
 pub const POINTS: &str = "vltava/backup/points";
+
+/// Where [`list_name`] puts the id.
+const LIST_ID: Range<usize> = 32..54;
 
 /// Where the objects of one partition are.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +94,31 @@ pub fn list_name(
     format!("{sequence:020}-{epoch:010}-{id}-{:08x}.{suffix}", crc32c(content))
 }
 
+/// The start of the ids of all lists that the owners of one lineage write.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WriterTag([u8; 4]);
+
+impl WriterTag {
+    /// That of `ownership::Token::lineage`.
+    #[must_use]
+    pub fn of_lineage(lineage: &str) -> Self {
+        Self(crc32c(lineage.as_bytes()).to_be_bytes())
+    }
+
+    /// That of the list `name`. It is random if a version before 0.6.0 has written the list.
+    #[must_use]
+    pub fn of_list(name: &str) -> Option<Self> {
+        let id: Uuid = name.get(LIST_ID)?.parse().ok()?;
+        id.0.first_chunk().copied().map(Self)
+    }
+
+    pub(super) fn apply(self, mut id: Uuid) -> Uuid {
+        id.0[..self.0.len()].copy_from_slice(&self.0);
+        id
+    }
+}
+
 /// The sequence in the name of a list.
 #[must_use]
 pub fn sequence_of(name: &str) -> Option<u64> {
@@ -114,4 +144,19 @@ pub fn is_root(name: &str) -> bool {
 pub fn is_intact(name: &str, content: &[u8]) -> bool {
     let stem = name.rsplit_once('.').map_or("", |(stem, _)| stem);
     stem.ends_with(&format!("-{:08x}", crc32c(content)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_list_tells_the_lineage_of_its_writer() {
+        let tag = WriterTag::of_lineage("first");
+        let name = list_name(u64::MAX / 8, i32::MAX, tag.apply(Uuid([0xfb; 16])), b"", ROOT);
+
+        assert_eq!(WriterTag::of_list(&name), Some(tag));
+        assert_ne!(WriterTag::of_lineage("second"), tag);
+        assert_eq!(WriterTag::of_list("00000000000000000001.root"), None);
+    }
 }

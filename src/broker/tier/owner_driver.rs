@@ -3,6 +3,7 @@
 
 use super::{
     Tier,
+    names::WriterTag,
     ownership::{Standing, Token, TokenState},
 };
 use crate::{
@@ -219,6 +220,8 @@ impl Tier {
             return Err(NotOwner::Denied(format!("this broker has {READ_ONLY}=true")));
         }
         let (asked, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
+        *self.writer.lock() =
+            token.as_ref().map(|t| WriterTag::of_lineage(Token::parse(t).lineage));
         let mut last = self.ownership.lock().await;
         let known = last.take().filter(|check| check.token == token);
         let check = match known {

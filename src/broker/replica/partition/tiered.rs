@@ -33,6 +33,8 @@ const RECOVERY_EPOCHS_MIN: LeaderEpoch = 50_000;
 pub(in crate::replica) struct Tiered {
     tier: Option<Arc<Tier>>,
     head: Option<Arc<Head>>,
+    /// Where the head ended when a recovery unsettled it. The bucket has the records below.
+    recovered_end: Offset,
     /// What DeleteRecords has asked for.
     pub(super) wanted_start: Offset,
     /// It was elected, and leads once its log continues the remote one.
@@ -78,6 +80,9 @@ impl Partition {
             return;
         }
         let tiered = self.tiered.get_or_insert_default();
+        if let Some(head) = head.as_ref().filter(|head| head.state() == State::Recovered) {
+            tiered.recovered_end = head.end();
+        }
         (tiered.tier, tiered.head) = (tier.cloned(), head);
         self.readers.wake();
         self.tell_deleted();
@@ -314,6 +319,7 @@ impl Partition {
             **tiered = Tiered {
                 tier: tiered.tier.take(),
                 head: tiered.head.take(),
+                recovered_end: tiered.recovered_end,
                 local_copy: tiered.local_copy.for_next_role(),
                 ..Tiered::default()
             };
@@ -341,6 +347,24 @@ impl Partition {
         self.awaits_tier() && (self.log.log_end_offset() < head.end() || self.diverges(head, now))
     }
 
+    /// The offset from which the log may have acknowledged records that the bucket lacks.
+    fn first_doubtful(&mut self, head: &Head, now: Now) -> Result<Option<Offset>, LogError> {
+        if self.log.is_empty() {
+            return Ok(None);
+        }
+        let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
+        let epoch = self.log.latest_epoch(now)?.unwrap_or(-1);
+        // After an unclean election.
+        if end >= head.end() || epoch > head.end_epoch {
+            return Ok(Some(start));
+        }
+
+        // Old disks and other clusters use the same epochs again.
+        let follows_recovery = self.leader_epoch.saturating_sub(epoch) >= RECOVERY_EPOCHS_MIN;
+        let from = self.tiered.as_ref().map_or(0, |tiered| tiered.recovered_end).max(start);
+        Ok((follows_recovery && from < end).then_some(from))
+    }
+
     /// Replaces the log by an empty one at the end of `head`, where `producers` were known.
     ///
     /// # Errors
@@ -354,13 +378,10 @@ impl Partition {
         if !self.must_restart(head, now) {
             return Ok(());
         }
-        // Only an unclean election leaves acknowledged records that the bucket lacks.
-        if !self.log.is_empty()
-            && self.follows().is_none()
-            && (self.log.log_end_offset() >= head.end()
-                || self.log.latest_epoch(now)? > Some(head.end_epoch))
+        if self.follows().is_none()
+            && let Some(from) = self.first_doubtful(head, now)?
         {
-            self.log.set_aside_from(self.log.log_start_offset(), now)?;
+            self.log.set_aside_from(from, now)?;
         }
         let (partition, end) = (self.log.topic_partition(), self.log.log_end_offset());
         let at = head.end();

@@ -165,7 +165,10 @@ impl Worker<'_> {
         {
             let keep = match head.is_backup {
                 true => "A read-only `vltava restore` can serve them",
-                false => "If this cluster was started from old disks, `vltava recover` adopts them",
+                false => {
+                    "If this cluster was started from old disks, `vltava recover` adopts them, but \
+                     not after a claim. A read-only `vltava restore` can serve them"
+                }
             };
             fork = Some(format!(
                 "{url} has records up to offset {} that this log lacks, so nothing is uploaded or \

@@ -470,34 +470,3 @@ fn a_point_right_after_a_restart_says_what_it_waits_for() {
     child.wait().unwrap();
     assert!(is_named);
 }
-
-#[test]
-fn a_recovery_keeps_the_records_of_a_cluster_that_has_taken_its_bucket_back() {
-    let (mut production, bucket) = start(1, POINTS);
-    create(production.node(1), &[]);
-    write(production.node(1), 0..100);
-    await_offset(production.node(1), LOCAL, SEGMENT);
-    point(production.node(1));
-
-    let mut staging = Cluster::unformatted(&[Roles::Both]);
-    let settings = staging.settings(&(bucket.settings() + POINTS));
-    let node = staging.node_mut(1);
-    node.configure(&settings);
-    node.format("AAAAAAAAAAAAAAAAAAAACA", &[]);
-    node.restart();
-    run(node, " --force").unwrap();
-    write(node, 1000..1300);
-    eventually("staging has uploaded", || offset(node, LOCAL) > 200);
-    drop(staging);
-
-    let node = production.node_mut(1);
-    assert!(tool(node, "bucket claim --force").unwrap().contains("vltava backup now"));
-    await_doctor(node, "that this log lacks");
-    write(node, 100..150);
-    node.stop();
-    recover_stopped(node);
-    node.restart();
-
-    await_offset(node, LATEST, 150);
-    assert_reads(&production, 0..150);
-}

@@ -1,6 +1,7 @@
 //! Restore points. `tests/sim/backup` has their rounds, chains and expiry under faults.
 
 mod access;
+mod claims;
 mod cut;
 mod degraded;
 mod history;

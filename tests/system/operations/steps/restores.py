@@ -28,8 +28,9 @@ from .bucket import (
     write_unpromised,
 )
 from .mirror import Copy
+from .placement import finish_moves
 from .producers import TRANSACTIONAL, end_transaction, write
-from .recovery import Backup
+from .recovery import Backup, run_recovery
 from .topics import printed_id
 
 
@@ -173,9 +174,9 @@ def restore_in_transaction(world: World, topic: str, producer: str, how: str) ->
     live.rejects = None
 
 
-@step("bucket", 1, topic=TOPICS)
-def restore_by_force(world: World, topic: str) -> None:
-    """Staging takes the bucket and writes to it. Production still reads all, and takes the bucket back."""
+@step("bucket", 1, topic=TOPICS, then=["clean", "recover"])
+def restore_by_force(world: World, topic: str, then: str) -> None:
+    """Staging takes the bucket and writes to it. Production still reads all, takes it back, and may lose its quorum."""
     def check(*words: str) -> None:
         if not (done := world.tool(*words)).is_ok:
             raise Pending("no-way-back", done.text)
@@ -201,6 +202,13 @@ def restore_by_force(world: World, topic: str) -> None:
     restored.discard()
     world.insist("claim", lambda: check("bucket", "claim", "--force"))
     world.part(Backup).lacks_claim = True
+    if then == "recover":
+        finish_moves(world)
+        write(world, partition, ["k0", "k1"])
+        world.await_replicas()
+        world.stop(list(world.deployment.nodes.values()), hands_over=False)
+        run_recovery(world)
+        checks.data(world)
 
     def resume() -> None:
         expire_if_advised(world)

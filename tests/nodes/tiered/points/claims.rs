@@ -1,0 +1,98 @@
+//! Does a cluster that takes its bucket back keep its own records?
+
+use super::*;
+
+/// Production has the offsets up to 100, and a restored cluster has uploaded others after them.
+fn taken(settings: &str) -> (Cluster, Bucket) {
+    let (production, bucket) = start(1, settings);
+    create(production.node(1), &[]);
+    write(production.node(1), 0..100);
+    await_offset(production.node(1), LOCAL, SEGMENT);
+    match settings {
+        POINTS => _ = point(production.node(1)),
+        _ => await_saved(production.node(1), "t-0", SEGMENT),
+    }
+
+    let staging = Cluster::of(1, &(bucket.settings() + settings));
+    run(staging.node(1), " --force").unwrap();
+    write(staging.node(1), 1000..1300);
+    await_offset(staging.node(1), LOCAL, 4 * SEGMENT);
+    if settings == POINTS {
+        point(staging.node(1));
+    }
+    (production, bucket)
+}
+
+fn claim(node: &Node) {
+    eventually("it takes the bucket back", || {
+        tool(node, "bucket claim --force").is_ok_and(|said| said.contains("now owns"))
+    });
+}
+
+#[test]
+fn a_recovery_adopts_no_upload_from_before_the_claim() {
+    for settings in [POINTS, ""] {
+        let (mut production, _bucket) = taken(settings);
+        let node = production.node_mut(1);
+        claim(node);
+        await_doctor(node, "that this log lacks");
+        write(node, 100..150);
+
+        node.stop();
+        recover_stopped(node);
+        node.restart();
+
+        await_offset(node, LATEST, 150);
+        assert_reads(&production, 0..150);
+    }
+}
+
+#[test]
+fn a_recovery_does_not_tier_a_topic_that_only_the_other_cluster_has_tiered() {
+    let (mut production, bucket, _) = saved("", &[], 100);
+    let staging = Cluster::of(1, &(bucket.settings() + POINTS));
+    run(staging.node(1), " --force").unwrap();
+    let tiering = [("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
+    assert_eq!(alter(staging.node(1), &tiering), None);
+    write(staging.node(1), 1000..1300);
+    await_offset(staging.node(1), LOCAL, 4 * SEGMENT);
+    drop(staging);
+
+    let node = production.node_mut(1);
+    claim(node);
+    write(node, 100..150);
+    node.stop();
+    recover_stopped(node);
+    node.restart();
+
+    await_offset(node, LATEST, 150);
+    assert!(!tool(node, "configs --describe --topic t").unwrap().contains("remote.storage"));
+    assert_reads(&production, 0..150);
+}
+
+#[test]
+fn a_point_follows_the_claim_at_once() {
+    let (production, _bucket) = taken(POINTS);
+    write(production.node(1), 100..150);
+
+    claim(production.node(1));
+
+    await_saved(production.node(1), "t-0", 150);
+}
+
+#[test]
+fn a_recovery_without_the_claim_quarantines_the_records_that_it_replaces() {
+    let (mut production, _bucket) = taken(POINTS);
+    let node = production.node_mut(1);
+    write(node, 100..150);
+
+    node.stop();
+    recover_stopped(node);
+    node.restart();
+
+    await_offset(node, LATEST, 4 * SEGMENT);
+    let files = fs::read_dir(node.data.join("t-0")).unwrap().map(|file| file.unwrap().path());
+    let is_quarantined = |path: &PathBuf| path.to_string_lossy().contains("/quarantine-");
+    let kept: Vec<u8> = files.filter(is_quarantined).flat_map(|f| fs::read(f).unwrap()).collect();
+    assert!(kept.windows(1000).any(|window| window == value(149)));
+}
