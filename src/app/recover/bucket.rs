@@ -3,9 +3,9 @@
 //! It also shows restore points that began later: without them in the metadata, no more would be
 //! written, and retention would delete remote segments that they need.
 //!
-//! After a recovery the leaders adopt the uploads that their heads lack. But metadata that has a
-//! claim or a restore also has every earlier upload of its own. So if a partition's newest root is
-//! from before that, it is another cluster's or was given up, and the head stays.
+//! After a recovery the leaders adopt the uploads that their heads lack, unless the partition's newest
+//! root shows that those are not its own: a cluster with another id has written it, or it is from
+//! before a claim or a restore that the metadata has. Such metadata has all its earlier uploads.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -54,12 +54,12 @@ pub(super) struct Seen {
     /// The timeline of those points, which is 0 unless the cluster was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeline: Option<u64>,
-    /// The newest roots that are from before `lineage`.
+    /// The newest roots that an owner other than `lineage` has written.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    earlier_roots: Vec<Root>,
+    other_roots: Vec<Root>,
     /// Those of `tiered` that have only such roots.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    tiered_earlier: BTreeSet<[u8; 16]>,
+    tiered_by_others: BTreeSet<[u8; 16]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +67,8 @@ struct Root {
     topic_id: [u8; 16],
     partition: PartitionId,
     name: String,
+    /// Its writer has another cluster id.
+    is_foreign: bool,
 }
 
 impl Seen {
@@ -89,12 +91,10 @@ fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
     newest
 }
 
-/// Whether a lineage before that of the last of `owners` has written the list `name`.
-fn is_earlier(name: &str, owners: &[Owner]) -> bool {
-    let mut tags =
-        owners.iter().map(|owner| WriterTag::of_lineage(Token::parse(&owner.token).lineage));
-    let own = tags.next_back();
-    WriterTag::of_list(name).is_some_and(|tag| Some(tag) != own && tags.any(|other| other == tag))
+/// The one of `owners` that has written the list `name`.
+fn writer_of<'a>(name: &str, owners: &'a [Owner]) -> Option<&'a Owner> {
+    let tag = WriterTag::of_list(name)?;
+    owners.iter().rfind(|owner| WriterTag::of_lineage(Token::parse(&owner.token).lineage) == tag)
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -127,18 +127,20 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
         });
         let timeline = own.map(|point| point.body.timeline);
 
-        let (earlier, later): (Vec<_>, Vec<_>) =
-            newest_roots(&lists).into_iter().partition(|(_, name)| is_earlier(name, &owners));
-        let ids =
-            |roots: &[(Key, &str)]| roots.iter().map(|((id, _), _)| id.0).collect::<BTreeSet<_>>();
-        let tiered_earlier = &(&tiered & &ids(&earlier)) - &ids(&later);
-        let root = |((id, partition), name): (Key, &str)| Root {
-            topic_id: id.0,
-            partition,
-            name: name.to_owned(),
-        };
-        let earlier_roots = earlier.into_iter().map(root).collect();
-        Ok(Seen { tiered, lineage, has_points, timeline, earlier_roots, tiered_earlier })
+        let (mut other_roots, mut with_own_root) = (Vec::new(), BTreeSet::new());
+        for ((Uuid(topic_id), partition), name) in newest_roots(&lists) {
+            match writer_of(name, &owners).filter(|writer| Some(*writer) != owner) {
+                Some(writer) => other_roots.push(Root {
+                    topic_id,
+                    partition,
+                    name: name.to_owned(),
+                    is_foreign: writer.cluster_id != cluster_id,
+                }),
+                None => _ = with_own_root.insert(topic_id),
+            }
+        }
+        let tiered_by_others = &tiered - &with_own_root;
+        Ok(Seen { tiered, lineage, has_points, timeline, other_roots, tiered_by_others })
     })
 }
 
@@ -200,7 +202,7 @@ fn resume_points(image: &Image, surveys: &[Survey]) -> [Record; 2] {
 pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<String>) {
     let (mut records, mut lines) = (Vec::new(), Vec::new());
     let own_tiered = |seen: &Seen| match seen.has_lineage_of(image) {
-        true => &seen.tiered - &seen.tiered_earlier,
+        true => &seen.tiered - &seen.tiered_by_others,
         false => seen.tiered.clone(),
     };
     let ids: BTreeSet<_> = surveys.iter().flat_map(|survey| own_tiered(&survey.bucket)).collect();
@@ -238,32 +240,49 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
     (records, lines)
 }
 
-/// The records that make the leaders in `recovered` search the bucket, and a line for the report.
+/// The records that make the leaders in `recovered` search the bucket, and lines for the report.
 /// `source` is the surviving metadata.
 pub(super) fn unsettle(
     source: &Image,
     recovered: &Image,
     surveys: &[Survey],
-) -> (Vec<Record>, Option<String>) {
-    let seen = surveys.iter().map(|survey| &survey.bucket);
-    let roots = seen.filter(|seen| seen.has_lineage_of(source)).flat_map(|s| &s.earlier_roots);
-    let foreign = |root: &Root| {
-        let key = (Uuid(root.topic_id), root.partition);
-        let head = source.tiers().heads().get(&key)?;
-        (!head.is_backup && head.root != root.name).then_some(key)
-    };
-    let kept: BTreeSet<Key> = roots.filter_map(foreign).collect();
+) -> (Vec<Record>, Vec<String>) {
+    let (mut kept, mut adopted) = (BTreeSet::new(), BTreeSet::new());
+    for seen in surveys.iter().map(|survey| &survey.bucket) {
+        let has_claim = seen.has_lineage_of(source);
+        for root in &seen.other_roots {
+            let key = (Uuid(root.topic_id), root.partition);
+            match source.tiers().heads().get(&key).filter(|head| !head.is_backup) {
+                Some(head) if head.root == root.name => {}
+                Some(_) if has_claim || root.is_foreign => _ = kept.insert(key),
+                _ => _ = adopted.insert(key),
+            }
+        }
+    }
 
     let mut records = tiers::unsettled(recovered, tiers::State::Recovered);
-    records.retain(|r| !matches!(r, Record::Tier(TierRecord::Head(key, _)) if kept.contains(key)));
-    let line = (!kept.is_empty()).then(|| {
+    let key_of = |record: &Record| match record {
+        Record::Tier(TierRecord::Head(key, Some(head))) if !head.is_backup => Some(*key),
+        _ => None,
+    };
+    records.retain(|record| key_of(record).is_none_or(|key| !kept.contains(&key)));
+    let adopted = records.iter().filter_map(key_of).filter(|key| adopted.contains(key)).count();
+
+    let outcomes = [
+        (kept.len(), "Those uploads are not adopted"),
+        (
+            adopted,
+            "Those uploads are adopted, and can replace local records: if they are not this \
+             cluster's, use `vltava restore` instead",
+        ),
+    ];
+    let line = |(count, outcome)| {
         format!(
-            "found in the bucket: {} partition(s) have uploads from before this cluster's last \
-             claim or restore, which are not adopted",
-            kept.len()
+            "found in the bucket: another owner, or this cluster before a claim, has uploaded to \
+             {count} partition(s). {outcome}"
         )
-    });
-    (records, line)
+    };
+    (records, outcomes.into_iter().filter(|(count, _)| *count > 0).map(line).collect())
 }
 
 #[cfg(test)]

@@ -203,7 +203,7 @@ impl Outcome {
         if !found.is_empty() {
             recovered = with(&recovered, found)?;
         }
-        let (heads, not_adopted) = super::bucket::unsettle(&image, &recovered, surveys);
+        let (heads, of_others) = super::bucket::unsettle(&image, &recovered, surveys);
         if !heads.is_empty() {
             recovered = with(&recovered, heads)?;
         }
@@ -228,7 +228,7 @@ impl Outcome {
             findings.map(|(node, finding)| format!("unreadable on node {node}: {finding}")),
         );
         report.extend(mirror.line);
-        report.extend(topics.report.into_iter().chain(in_bucket).chain(not_adopted));
+        report.extend(topics.report.into_iter().chain(in_bucket).chain(of_others));
         Ok(Self {
             cluster_id: source.cluster_id.clone(),
             history,

@@ -1,9 +1,10 @@
 //! Does a cluster that takes its bucket back keep its own records?
 
 use super::*;
+use crate::harness::CLUSTER_ID;
 
 /// Production has the offsets up to 100, and a restored cluster has uploaded others after them.
-fn taken(settings: &str) -> (Cluster, Bucket) {
+fn taken(settings: &str, staging_id: &str) -> (Cluster, Bucket) {
     let (production, bucket) = start(1, settings);
     create(production.node(1), &[]);
     write(production.node(1), 0..100);
@@ -13,7 +14,11 @@ fn taken(settings: &str) -> (Cluster, Bucket) {
         _ => await_saved(production.node(1), "t-0", SEGMENT),
     }
 
-    let staging = Cluster::of(1, &(bucket.settings() + settings));
+    let mut staging = Cluster::unformatted(&[Roles::Both]);
+    let all = staging.settings(&(bucket.settings() + settings));
+    staging.node_mut(1).configure(&all);
+    staging.node(1).format(staging_id, &[]);
+    staging.node_mut(1).restart();
     run(staging.node(1), " --force").unwrap();
     write(staging.node(1), 1000..1300);
     await_offset(staging.node(1), LOCAL, 4 * SEGMENT);
@@ -32,7 +37,7 @@ fn claim(node: &Node) {
 #[test]
 fn a_recovery_adopts_no_upload_from_before_the_claim() {
     for settings in [POINTS, ""] {
-        let (mut production, _bucket) = taken(settings);
+        let (mut production, _bucket) = taken(settings, CLUSTER_ID);
         let node = production.node_mut(1);
         claim(node);
         await_doctor(node, "that this log lacks");
@@ -45,6 +50,20 @@ fn a_recovery_adopts_no_upload_from_before_the_claim() {
         await_offset(node, LATEST, 150);
         assert_reads(&production, 0..150);
     }
+}
+
+#[test]
+fn a_recovery_without_the_claim_adopts_no_upload_of_another_cluster_id() {
+    let (mut production, _bucket) = taken(POINTS, "AAAAAAAAAAAAAAAAAAAACA");
+    let node = production.node_mut(1);
+    write(node, 100..150);
+
+    node.stop();
+    recover_stopped(node);
+    node.restart();
+
+    await_offset(node, LATEST, 150);
+    assert_reads(&production, 0..150);
 }
 
 #[test]
@@ -72,7 +91,7 @@ fn a_recovery_does_not_tier_a_topic_that_only_the_other_cluster_has_tiered() {
 
 #[test]
 fn a_point_follows_the_claim_at_once() {
-    let (production, _bucket) = taken(POINTS);
+    let (production, _bucket) = taken(POINTS, CLUSTER_ID);
     write(production.node(1), 100..150);
 
     claim(production.node(1));
@@ -82,7 +101,7 @@ fn a_point_follows_the_claim_at_once() {
 
 #[test]
 fn a_recovery_without_the_claim_quarantines_the_records_that_it_replaces() {
-    let (mut production, _bucket) = taken(POINTS);
+    let (mut production, _bucket) = taken(POINTS, CLUSTER_ID);
     let node = production.node_mut(1);
     write(node, 100..150);
 

@@ -200,6 +200,7 @@ def restore_by_force(world: World, topic: str, then: str) -> None:
     check_kept(world, store, partition, before)
     checks.data(world)
     restored.discard()
+    added = {name for base, name in segments(store, partition).items() if base not in before}
     world.insist("claim", lambda: check("bucket", "claim", "--force"))
     world.part(Backup).lacks_claim = True
     if then == "recover":
@@ -213,7 +214,7 @@ def restore_by_force(world: World, topic: str, then: str) -> None:
     def resume() -> None:
         expire_if_advised(world)
         check("bucket", "clean", "--execute", "--discard-records")
-        if set(segments(store, partition)) - set(before):
+        if added & set(store.names()):
             raise Pending("no-way-back", f"the segments that staging has added to {partition} stay")
 
     world.insist("clean", resume)
