@@ -114,6 +114,7 @@ def flip_bit(world: World, topic: str, partition: int, node: str, then: str) -> 
     repair(world)
     disk = world.deployment.disks[victim(world, node).id]
     checks.records(world, target)
+    # Or a reader could copy the corrupt batch.
     time.sleep(UNCHECKED_SECONDS)
     for path in sorted(disk.glob(f"log-*/{target}/*.log")):
         try:
@@ -129,6 +130,8 @@ def flip_bit(world: World, topic: str, partition: int, node: str, then: str) -> 
                     break
         except FileNotFoundError:
             continue  # Retention or the cleaner was faster.
+    # After the flip, because a mirror can have had the batch verified just before it.
+    time.sleep(UNCHECKED_SECONDS)
     if then == "read":
         checks.records(world, target)
 
