@@ -66,6 +66,9 @@ struct Run {
     /// The nodes that have no survey because they are lost.
     #[arg(long, value_name = "ID,…", value_delimiter = ',')]
     without: Vec<i32>,
+    /// Go on even if records in the bucket can replace acknowledged records on the disks.
+    #[arg(long)]
+    replace_records: bool,
 }
 
 #[derive(Debug, Args)]
@@ -176,6 +179,7 @@ fn describe(result: &str, surveys: &[Survey], outcome: &Outcome) -> Value {
         "result": result,
         "surveyedNodes": surveys.iter().map(Survey::node).collect::<Value>(),
         "missingNodes": outcome.missing,
+        "replacesRecords": outcome.replacement_risk.is_some(),
         "notes": outcome.report,
     })
 }
@@ -219,8 +223,9 @@ fn plan(fs: &Arc<dyn Fs>, config: &ServerConfig, dir: &Path) -> Result<String, S
         Err(why) => format!("no plan yet: {why}\nnext step: {collect}\n"),
         Ok((_, outcome)) if outcome.missing.is_empty() => format!(
             "{}next step: once every controller has a survey, copy all surveys to each \
-             controller, and run `vltava recover run` there\n",
-            lines(&outcome.report)
+             controller, and run `vltava recover run{}` there\n",
+            lines(&outcome.report),
+            outcome.replacement_risk.map_or("", |_| " --replace-records")
         ),
         Ok((_, outcome)) => {
             let (report, missing) = (lines(&outcome.report), ids(outcome.missing));
@@ -261,6 +266,9 @@ fn install(fs: &Arc<dyn Fs>, config: &ServerConfig, a: &Run) -> Result<String, S
                     "{dir} has no survey of nodes {missing}, which may have newer metadata or \
                      records. Add their surveys or, if they are lost, pass --without {missing}"
                 ));
+            }
+            if let Some(risk) = outcome.replacement_risk.as_ref().filter(|_| !a.replace_records) {
+                return Err(format!("{risk}\nTo accept that, pass --replace-records"));
             }
         }
         recover::install(fs, config, &outcome, now_ms())

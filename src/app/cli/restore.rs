@@ -72,7 +72,7 @@ struct Bucket {
     #[arg(long)]
     tiered: bool,
     /// Go on despite these kinds of problems: missing-records, unreadable-objects, truncated-logs,
-    /// wider-access or low-space.
+    /// other-cluster, wider-access or low-space.
     #[arg(long, value_name = "RISK,...", value_delimiter = ',')]
     accept: Vec<Risk>,
 }

@@ -33,10 +33,10 @@ use crate::{
     },
     node::tier_driver::with_bucket,
     pb::backup::State,
+    restore::writer_of,
     tier::{
-        names::{self, WriterTag},
-        owner_driver::Owner,
-        ownership::Token,
+        names,
+        ownership::{Token, TokenState},
     },
 };
 
@@ -89,12 +89,6 @@ fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
         }
     }
     newest
-}
-
-/// The one of `owners` that has written the list `name`.
-fn writer_of<'a>(name: &str, owners: &'a [Owner]) -> Option<&'a Owner> {
-    let tag = WriterTag::of_list(name)?;
-    owners.iter().rfind(|owner| WriterTag::of_lineage(Token::parse(&owner.token).lineage) == tag)
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -240,13 +234,19 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
     (records, lines)
 }
 
-/// The records that make the leaders in `recovered` search the bucket, and lines for the report.
+/// What the leaders do with the bucket after a recovery.
+#[derive(Debug)]
+pub(super) struct Adoption {
+    /// They make the leaders search it.
+    pub(super) records: Vec<Record>,
+    /// For the report: the uploads that are left alone.
+    pub(super) ignored: Option<String>,
+    /// Why the adopted uploads can differ from acknowledged records.
+    pub(super) risk: Option<String>,
+}
+
 /// `source` is the surviving metadata.
-pub(super) fn unsettle(
-    source: &Image,
-    recovered: &Image,
-    surveys: &[Survey],
-) -> (Vec<Record>, Vec<String>) {
+pub(super) fn unsettle(source: &Image, recovered: &Image, surveys: &[Survey]) -> Adoption {
     let (mut kept, mut adopted) = (BTreeSet::new(), BTreeSet::new());
     for seen in surveys.iter().map(|survey| &survey.bucket) {
         let has_claim = seen.has_lineage_of(source);
@@ -268,21 +268,33 @@ pub(super) fn unsettle(
     records.retain(|record| key_of(record).is_none_or(|key| !kept.contains(&key)));
     let adopted = records.iter().filter_map(key_of).filter(|key| adopted.contains(key)).count();
 
-    let outcomes = [
-        (kept.len(), "Those uploads are not adopted"),
-        (
-            adopted,
-            "Those uploads are adopted, and can replace local records: if they are not this \
-             cluster's, use `vltava restore` instead",
-        ),
-    ];
-    let line = |(count, outcome)| {
+    let by_others = |count| {
         format!(
             "found in the bucket: another owner, or this cluster before a claim, has uploaded to \
-             {count} partition(s). {outcome}"
+             {count} partition(s)"
         )
     };
-    (records, outcomes.into_iter().filter(|(count, _)| *count > 0).map(line).collect())
+    let ignored = format!("{}. Those uploads are not adopted", by_others(kept.len()));
+
+    let state = source.tiers().owner().map(|token| Token::parse(token).state());
+    let tiered = records.iter().filter_map(key_of).count();
+    let risk = if adopted > 0 {
+        Some(format!(
+            "{}. Those uploads are adopted, and can replace local records. If they are another \
+             cluster's, use `vltava restore` instead",
+            by_others(adopted)
+        ))
+    } else if state == Some(TokenState::Behind) && tiered > 0 {
+        Some(format!(
+            "this cluster has run from old disks. The bucket's records replace those that were \
+             written since to {tiered} tiered partition(s), and not all of those may be \
+             quarantined. To keep them, start the cluster and consume them first, or run \
+             `vltava bucket claim` instead"
+        ))
+    } else {
+        None
+    };
+    Adoption { records, ignored: (!kept.is_empty()).then_some(ignored), risk }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::{
 };
 
 use super::{
+    bucket::{self, Adoption},
     mirror, some,
     survey::Survey,
     topics::{self, Ends},
@@ -43,6 +44,8 @@ pub(crate) struct Outcome {
     pub(super) ends: Ends,
     /// Registered brokers and configured voters without a survey.
     pub(crate) missing: BTreeSet<i32>,
+    /// Why records in the bucket can replace acknowledged ones. It is in the report too.
+    pub(crate) replacement_risk: Option<String>,
     /// What it is based on, and what may be lost: a line each.
     pub(crate) report: Vec<String>,
 }
@@ -199,11 +202,12 @@ impl Outcome {
             image_of(position, image.to_records().chain(more)).map_err(contradiction)
         };
         let mut recovered = recovered.map_err(contradiction)?;
-        let (found, in_bucket) = super::bucket::recover(&recovered, surveys);
+        let (found, in_bucket) = bucket::recover(&recovered, surveys);
         if !found.is_empty() {
             recovered = with(&recovered, found)?;
         }
-        let (heads, of_others) = super::bucket::unsettle(&image, &recovered, surveys);
+        let Adoption { records: heads, ignored, risk } =
+            bucket::unsettle(&image, &recovered, surveys);
         if !heads.is_empty() {
             recovered = with(&recovered, heads)?;
         }
@@ -228,7 +232,8 @@ impl Outcome {
             findings.map(|(node, finding)| format!("unreadable on node {node}: {finding}")),
         );
         report.extend(mirror.line);
-        report.extend(topics.report.into_iter().chain(in_bucket).chain(of_others));
+        report
+            .extend(topics.report.into_iter().chain(in_bucket).chain(ignored).chain(risk.clone()));
         Ok(Self {
             cluster_id: source.cluster_id.clone(),
             history,
@@ -236,6 +241,7 @@ impl Outcome {
             metadata: AtRest { epoch, image: Arc::new(recovered), voters },
             dynamic_voters,
             ends: topics.ends,
+            replacement_risk: risk,
             report,
         })
     }

@@ -57,6 +57,8 @@ pub(super) struct Chosen {
     pub(super) newest: Point,
     /// The number of the oldest point that is kept.
     pub(super) oldest: u64,
+    /// The numbers of the kept points before it, if the operator has chosen it.
+    pub(super) earlier: Vec<u64>,
     /// Why it may not be the one that the operator means.
     pub(super) problems: Vec<Problem>,
 }
@@ -186,7 +188,8 @@ pub(super) async fn choose(
 
     let is_named = matches!(choice, Some(PointChoice::Number(_)));
     let problems = doubt.into_iter().map(Problem::with_fix).collect();
-    Ok(Some(Chosen { point, is_named, newest, oldest, problems }))
+    let earlier = numbers.into_iter().take_while(|other| *other < number).collect();
+    Ok(Some(Chosen { point, is_named, newest, oldest, earlier, problems }))
 }
 
 async fn choose_newest(
@@ -215,7 +218,8 @@ async fn choose_newest(
     }
 
     let problems = problems.into_iter().map(Problem::with_fix).collect();
-    Ok(Some(Chosen { point: newest.clone(), is_named: false, newest, oldest, problems }))
+    let (point, earlier) = (newest.clone(), Vec::new());
+    Ok(Some(Chosen { point, is_named: false, newest, oldest, earlier, problems }))
 }
 
 /// Names the kept point with records that `entry` of `point` has lost, as by an unclean election.

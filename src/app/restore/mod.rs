@@ -14,6 +14,7 @@
 mod access;
 mod choice;
 mod destination;
+mod other_cluster;
 mod plan;
 mod point_plan;
 mod problem;
@@ -25,6 +26,7 @@ pub(crate) mod watch;
 
 pub(crate) use self::{
     choice::{PointChoice, list},
+    other_cluster::writer_of,
     plan::{Choices, Plan},
     problem::{Problem, Risk, advice},
     retention::Target,

@@ -336,7 +336,9 @@ impl Plan {
         let listed = listed_topics(tier).await.map_err(|e| e.to_string())?;
         plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
         plan.undelete(&choices.undeleted)?;
+        let known = plan.roots();
         plan.read_contents(tier, &listed, choices).await.map_err(|e| e.to_string())?;
+        plan.check_uploads(tier, &known).await.map_err(|e| e.to_string())?;
         let (defaults, unreadable) = tier.all_defaults().await.map_err(|e| e.to_string())?;
         plan.notes.extend(unreadable.iter().map(ToString::to_string));
         plan.merge_retention(&defaults);

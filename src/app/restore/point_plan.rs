@@ -9,6 +9,7 @@ use super::{
     Choices, Plan, Problem, Risk, Target,
     access::Original,
     choice::{Chosen, lost_records},
+    other_cluster::check_point,
     plan::{CONCURRENCY, has_acls, id_of, is_topic_tiered},
 };
 use crate::{
@@ -291,11 +292,13 @@ impl Plan {
 
     pub(super) async fn of_points(
         tier: &Tier,
-        chosen: Chosen,
+        mut chosen: Chosen,
         target: &Target,
         choices: &Choices,
     ) -> Result<Self, String> {
         let Chosen { oldest, is_named, .. } = chosen;
+        let foreign = check_point(tier, &chosen).await;
+        chosen.problems.extend(foreign);
         let mut plan = match &choices.copy {
             Some((word, name)) => Self::of_topic(tier, chosen, word, name).await?,
             None => Self::of_cluster(tier, chosen, choices).await?,

@@ -15,15 +15,18 @@ pub(crate) enum Risk {
     UnreadableObjects,
     /// An earlier point has records that a log has lost since.
     TruncatedLogs,
+    /// Another cluster wrote it, before the bucket was claimed back.
+    OtherCluster,
     WiderAccess,
     LowSpace,
 }
 
 impl Risk {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::MissingRecords,
         Self::UnreadableObjects,
         Self::TruncatedLogs,
+        Self::OtherCluster,
         Self::WiderAccess,
         Self::LowSpace,
     ];
@@ -33,6 +36,7 @@ impl Risk {
             Self::MissingRecords => "missing-records",
             Self::UnreadableObjects => "unreadable-objects",
             Self::TruncatedLogs => "truncated-logs",
+            Self::OtherCluster => "other-cluster",
             Self::WiderAccess => "wider-access",
             Self::LowSpace => "low-space",
         }

@@ -82,7 +82,7 @@ fn a_start_from_an_older_snapshot_deletes_nothing_and_recover_adopts_the_rest() 
     eventually("old records are readable", || end_of(&fetch(node, &[0], 1 << 20)[0]) == Some(90));
     assert_eq!(bucket.objects(".log"), before);
     node.stop();
-    recover_stopped(node);
+    recover_replacing(node, "has run from old disks");
     node.restart();
     await_offset(node, LATEST, 720);
     write(node, 720..900);

@@ -139,11 +139,23 @@ fn await_doctor(node: &Node, part: &str) {
     eventually(part, || tool(node, "doctor").unwrap_or_else(|said| said).contains(part));
 }
 
+fn recover(node: &Node, words: &str) -> Result<String, String> {
+    let (config, dir) = (node.config(), node.dir.display());
+    vltava(&format!("recover {words} -c {config} --dir {dir}/surveys"))
+}
+
 fn recover_stopped(node: &Node) {
-    for step in ["plan", "run"] {
-        let (config, dir) = (node.config(), node.dir.display());
-        vltava(&format!("recover {step} -c {config} --dir {dir}/surveys")).unwrap();
-    }
+    recover(node, "plan").unwrap();
+    recover(node, "run").unwrap();
+}
+
+/// A recovery that is refused, for `reason`, until the operator accepts the loss.
+#[track_caller]
+fn recover_replacing(node: &Node, reason: &str) {
+    let plan = recover(node, "plan").unwrap();
+    assert!(plan.contains(reason) && plan.contains("run --replace-records"), "{plan}");
+    assert_fails(recover(node, "run"), reason);
+    recover(node, "run --replace-records").unwrap();
 }
 
 /// Ends the transaction of `producer_id` in a partition of `t`, without a coordinator.

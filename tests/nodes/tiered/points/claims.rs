@@ -106,7 +106,7 @@ fn a_recovery_without_the_claim_quarantines_the_records_that_it_replaces() {
     write(node, 100..150);
 
     node.stop();
-    recover_stopped(node);
+    recover_replacing(node, "Those uploads are adopted");
     node.restart();
 
     await_offset(node, LATEST, 4 * SEGMENT);
@@ -114,4 +114,37 @@ fn a_recovery_without_the_claim_quarantines_the_records_that_it_replaces() {
     let is_quarantined = |path: &PathBuf| path.to_string_lossy().contains("/quarantine-");
     let kept: Vec<u8> = files.filter(is_quarantined).flat_map(|f| fs::read(f).unwrap()).collect();
     assert!(kept.windows(1000).any(|window| window == value(149)));
+}
+
+#[test]
+fn a_restore_refuses_a_point_of_the_other_cluster() {
+    let (production, _bucket) = taken(POINTS, CLUSTER_ID);
+    let node = production.node(1);
+    let listed = restore(node, "list --output json").unwrap();
+    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
+    let points = listed["points"].as_array().unwrap();
+    let (own, foreign) = (&points[0]["number"], &points.last().unwrap()["number"]);
+
+    claim(node);
+    await_saved(node, "t-0", 100);
+
+    restore(node, &format!("plan --point {own}")).unwrap();
+    for words in ["plan", "plan --topic t --as copy"] {
+        let words = format!("{words} --point {foreign}");
+        assert_fails(restore(node, &words), "--accept other-cluster");
+        restore(node, &format!("{words} --accept other-cluster")).unwrap();
+    }
+}
+
+#[test]
+fn a_restore_without_points_refuses_uploads_from_before_the_claim() {
+    let (production, _bucket) = taken("", CLUSTER_ID);
+    let node = production.node(1);
+
+    claim(node);
+
+    eventually("it refuses", || plan(node).is_err_and(|e| e.contains("--accept other-cluster")));
+    await_doctor(node, "that this log lacks");
+    tool(node, "bucket clean --execute --discard-records").unwrap();
+    await_saved(node, "t-0", SEGMENT);
 }

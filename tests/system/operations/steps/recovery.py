@@ -77,10 +77,13 @@ def run_recovery(world: World) -> None:
     """All nodes are stopped."""
     backup, nodes, surveys = world.part(Backup), list(world.deployment.nodes.values()), surveys_of(world)
     clear(surveys)
+    advised: list[str] = []
     for action, node in [("plan", node) for node in nodes] + [("run", node) for node in nodes if node.controller]:
-        done = run("recover", action, "-c", node.config, "--dir", surveys)
+        done = run("recover", action, "-c", node.config, "--dir", surveys, *(advised if action == "run" else []))
         if not done.is_ok:
             raise Violation("recover-refused", f"{action} on node {node.id}: {done.text}")
+        if action == "plan":
+            advised = [flag for flag in ["--replace-records"] if flag in done.text]
     world.log(done.text)
     world.start(nodes)
     done = world.tool("recover", "verify", "--dir", surveys)
