@@ -255,10 +255,14 @@ fn install(fs: &Arc<dyn Fs>, config: &ServerConfig, a: &Run) -> Result<String, S
             let own = Survey::take(fs, config, now_ms())?;
             own.check_cluster(&surveys)?;
             recover::check_quorum_is_lost(config, &own)?;
-            if !surveys.iter().any(|survey| survey.node() == node.0 && survey.matches(&own)) {
+            if !surveys.iter().any(|survey| survey.matches(&own)) {
+                let why = match surveys.iter().any(|survey| survey.has_files_of(&own)) {
+                    true => "the bucket has changed. Stop any cluster that writes to it, then ",
+                    false => "",
+                };
                 return Err(format!(
-                    "{dir} has no survey of node {node} as it is now: run `vltava recover plan` \
-                     here, and copy the new survey to all controllers"
+                    "{dir} has no survey of node {node} as it is now: {why}run `vltava recover \
+                     plan` here, and copy the new survey to all controllers"
                 ));
             }
             if !missing.is_empty() {

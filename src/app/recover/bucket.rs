@@ -29,11 +29,11 @@ use crate::{
         features::{RECORDS_VERSION, RECORDS_VERSION_POINTS},
         management::{DeletedTopic, ManagementRecord},
         record::Partition,
-        tiers::{self, ENABLE, Head, Key, TierRecord, is_tiered},
+        tiers::{self, ENABLE, Head, TierRecord, is_tiered},
     },
     node::tier_driver::with_bucket,
     pb::backup::State,
-    restore::writer_of,
+    restore::{newest_roots, writer_of},
     tier::{
         names,
         ownership::{Token, TokenState},
@@ -47,6 +47,9 @@ pub(super) struct Seen {
     tiered: BTreeSet<[u8; 16]>,
     /// Of the owner, if that has this cluster's id.
     lineage: Option<String>,
+    /// The number of that owner's object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    generation: Option<u64>,
     /// That owner has written restore points. The history's id is a hash of the surveys, so the
     /// others must serialize as in 0.5.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -71,24 +74,54 @@ struct Root {
     is_foreign: bool,
 }
 
+/// Why the bucket's records can differ from the local ones at the same offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fork {
+    OtherOwner,
+    OldDisks,
+}
+
+impl Fork {
+    fn describe(self, partitions: usize) -> String {
+        match self {
+            Self::OtherOwner => format!(
+                "found in the bucket: an owner that the metadata does not know, or an earlier one, \
+                 may have uploaded to {partitions} tiered partition(s). Those uploads are adopted, \
+                 and can replace local records. That is right if this cluster has made them. \
+                 Otherwise restore with --point from before the other cluster took the bucket"
+            ),
+            Self::OldDisks => format!(
+                "this cluster has run from old disks, or from a copy of its files. In {partitions} \
+                 tiered partition(s), the bucket's records can replace those written since, not \
+                 all of which are quarantined. To save them, start the cluster and consume them \
+                 first. To give up the bucket's newer records instead, run `vltava bucket claim`"
+            ),
+        }
+    }
+}
+
 impl Seen {
     /// Whether `image` has the last claim or restore.
     fn has_lineage_of(&self, image: &Image) -> bool {
         let lineage = image.tiers().owner().map(|token| Token::parse(token).lineage);
         lineage.is_some() && self.lineage.as_deref() == lineage
     }
-}
 
-/// The name of each partition's newest root. `lists` are the paths below [`names::LISTS`].
-fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
-    let mut newest = BTreeMap::<Key, &str>::new();
-    for path in lists {
-        let name = path.rsplit('/').next().filter(|name| names::is_root(name));
-        if let Some((key, name)) = names::key_of_list(path).zip(name) {
-            newest.entry(key).and_modify(|root| *root = name.max(root)).or_insert(name);
+    /// How the bucket's last owner differs from the cluster of `image`, if both have one id.
+    fn fork_from(&self, image: &Image) -> Option<Fork> {
+        let token = Token::parse(image.tiers().owner()?);
+        let generation = self.generation?;
+        // Without a start since, the metadata is merely stale, and the logs are the owner's.
+        let has_started = image.brokers().iter().any(|broker| broker.epoch > token.covers);
+        match token.state() {
+            _ if !self.has_lineage_of(image) => Some(Fork::OtherOwner),
+            TokenState::Behind | TokenState::Copy => Some(Fork::OldDisks),
+            TokenState::Issued if has_started && generation > token.generation => {
+                Some(Fork::OldDisks)
+            }
+            _ => None,
         }
     }
-    newest
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -134,7 +167,16 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
             }
         }
         let tiered_by_others = &tiered - &with_own_root;
-        Ok(Seen { tiered, lineage, has_points, timeline, other_roots, tiered_by_others })
+        let generation = owner.map(|owner| owner.generation);
+        Ok(Seen {
+            tiered,
+            lineage,
+            generation,
+            has_points,
+            timeline,
+            other_roots,
+            tiered_by_others,
+        })
     })
 }
 
@@ -268,33 +310,20 @@ pub(super) fn unsettle(source: &Image, recovered: &Image, surveys: &[Survey]) ->
     records.retain(|record| key_of(record).is_none_or(|key| !kept.contains(&key)));
     let adopted = records.iter().filter_map(key_of).filter(|key| adopted.contains(key)).count();
 
-    let by_others = |count| {
+    let tiered = records.iter().filter_map(key_of).count();
+    let fork = surveys.iter().find_map(|survey| survey.bucket.fork_from(source));
+    let risk = match fork {
+        Some(fork) if tiered > 0 => Some(fork.describe(tiered)),
+        _ => (adopted > 0).then(|| Fork::OtherOwner.describe(adopted)),
+    };
+    let ignored = (!kept.is_empty()).then(|| {
         format!(
             "found in the bucket: another owner, or this cluster before a claim, has uploaded to \
-             {count} partition(s)"
+             {} partition(s). Those uploads are not adopted",
+            kept.len()
         )
-    };
-    let ignored = format!("{}. Those uploads are not adopted", by_others(kept.len()));
-
-    let state = source.tiers().owner().map(|token| Token::parse(token).state());
-    let tiered = records.iter().filter_map(key_of).count();
-    let risk = if adopted > 0 {
-        Some(format!(
-            "{}. Those uploads are adopted, and can replace local records. If they are another \
-             cluster's, use `vltava restore` instead",
-            by_others(adopted)
-        ))
-    } else if state == Some(TokenState::Behind) && tiered > 0 {
-        Some(format!(
-            "this cluster has run from old disks. The bucket's records replace those that were \
-             written since to {tiered} tiered partition(s), and not all of those may be \
-             quarantined. To keep them, start the cluster and consume them first, or run \
-             `vltava bucket claim` instead"
-        ))
-    } else {
-        None
-    };
-    Adoption { records, ignored: (!kept.is_empty()).then_some(ignored), risk }
+    });
+    Adoption { records, ignored, risk }
 }
 
 #[cfg(test)]

@@ -158,6 +158,11 @@ impl Survey {
         *self == Self { taken_ms: self.taken_ms, ..other.clone() }
     }
 
+    /// Whether the node's files are the same in both, whatever the bucket has.
+    pub(crate) fn has_files_of(&self, other: &Self) -> bool {
+        self.matches(&Self { bucket: self.bucket.clone(), ..other.clone() })
+    }
+
     /// The node that it is of.
     pub(crate) const fn node(&self) -> i32 {
         self.node

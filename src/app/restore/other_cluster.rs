@@ -2,13 +2,34 @@
 
 use std::collections::BTreeMap;
 
-use super::{Plan, Problem, Risk, choice::Chosen};
+use super::{
+    Plan, Problem, Risk,
+    choice::Chosen,
+    plan::{head_of, id_of},
+};
 use crate::{
     backup::Bucket,
     metadata::tiers::{Head, Key},
     net::bucket::StoreError,
-    tier::{Tier, names::WriterTag, owner_driver::Owner, ownership::Token},
+    tier::{
+        Tier,
+        names::{self, WriterTag},
+        owner_driver::Owner,
+        ownership::Token,
+    },
 };
+
+/// The name of each partition's newest root. `lists` are the paths below [`names::LISTS`].
+pub(crate) fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
+    let mut newest = BTreeMap::<Key, &str>::new();
+    for path in lists {
+        let name = path.rsplit('/').next().filter(|name| names::is_root(name));
+        if let Some((key, name)) = names::key_of_list(path).zip(name) {
+            newest.entry(key).and_modify(|root| *root = name.max(root)).or_insert(name);
+        }
+    }
+    newest
+}
 
 /// The one of `owners` that has written the list `name`.
 pub(crate) fn writer_of<'a>(name: &str, owners: &'a [Owner]) -> Option<&'a Owner> {
@@ -17,7 +38,7 @@ pub(crate) fn writer_of<'a>(name: &str, owners: &'a [Owner]) -> Option<&'a Owner
 }
 
 /// Whether one of the points `earlier` than that of the timeline `chosen` has the timeline `newest`.
-/// A restore begins a new timeline, so only a claim returns to an old one.
+/// A restore from points begins a new timeline, and a claim returns to an old one.
 async fn interrupts<E>(
     (chosen, newest): (u64, u64),
     mut earlier: &[u64],
@@ -60,8 +81,9 @@ pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem>
     let number = point.header.number;
     let text = match found {
         Ok(true) => format!(
-            "point {number} was written by another cluster while that had the bucket, and has its \
-             records. Choose a point from before it took the bucket, or after `vltava bucket claim`"
+            "point {number} is not in the history of the newest point, so it may have the records \
+             of another cluster that had the bucket then. Choose a point from before that cluster \
+             took the bucket, or from after `vltava bucket claim`"
         ),
         // An earlier point that has expired or is corrupt must not stop a restore.
         Ok(false) | Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => return None,
@@ -71,25 +93,37 @@ pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem>
 }
 
 impl Plan {
-    /// The root of each partition.
-    pub(super) fn roots(&self) -> BTreeMap<Key, String> {
-        self.keyed_heads().map(|(_, key, head)| (key, head.root.clone())).collect()
+    /// The root of each partition in the metadata; empty if it has none.
+    pub(super) fn known_roots(&self) -> BTreeMap<Key, String> {
+        let mut roots = BTreeMap::new();
+        for topic in self.backup.topics.iter().chain(&self.backup.deleted) {
+            for partition in 0..topic.partitions {
+                let root = head_of(topic, partition).map(|head| head.root.clone());
+                roots.insert((id_of(topic), partition), root.unwrap_or_default());
+            }
+        }
+        roots
     }
 
     /// For a plan without points, whose metadata has the roots `known`. That metadata has all
-    /// uploads from before its claim, so a newer one of an earlier owner is not its own.
+    /// uploads from before its claim, so a newer one of an earlier owner is not its own. `lists`
+    /// are the bucket's.
     pub(super) async fn check_uploads(
         &mut self,
         tier: &Tier,
+        lists: &[String],
         known: &BTreeMap<Key, String>,
     ) -> Result<(), StoreError> {
         let owners = tier.owners().await?;
         let is_own = |owner: &Owner| Token::parse(&owner.token).lineage == self.backup.lineage;
         let earlier = &owners[..owners.iter().position(is_own).unwrap_or(0)];
+        let newest = newest_roots(lists);
 
         let problem = |(name, key, head): (String, Key, &Head)| {
-            known.get(&key).filter(|root| **root != head.root)?;
-            let id = &writer_of(&head.root, earlier)?.cluster_id;
+            // The plan's root is another than the newest if it was rebuilt.
+            let (known, newest) = (known.get(&key)?, newest.get(&key)?);
+            let is_new = head.has_segments() && head.root != *known && newest != known;
+            let id = &writer_of(newest, earlier).filter(|_| is_new)?.cluster_id;
             Some(Risk::OtherCluster.problem(format!(
                 "{name} would get the records that cluster {id} uploaded before the bucket was \
                  claimed. If the claiming cluster still runs, run `vltava bucket clean --execute \

@@ -94,7 +94,7 @@ pub(super) fn is_topic_tiered(topic: &Topic) -> bool {
     )
 }
 
-fn head_of(topic: &Topic, partition: PartitionId) -> Option<&Head> {
+pub(super) fn head_of(topic: &Topic, partition: PartitionId) -> Option<&Head> {
     topic
         .heads
         .get(topic.heads.binary_search_by_key(&partition, |h| h.partition).ok()?)?
@@ -144,14 +144,13 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
 }
 
 /// The number of partitions of each topic that has lists. Some may be newer than the backup.
-async fn listed_topics(tier: &Tier) -> Result<BTreeMap<Uuid, PartitionId>, StoreError> {
+fn listed_topics(lists: &[String]) -> BTreeMap<Uuid, PartitionId> {
     let mut counts = BTreeMap::<Uuid, PartitionId>::new();
-    let lists = tier.store.list(names::LISTS, &|name| name.ends_with(names::ROOT)).await?;
     for (id, partition) in lists.iter().filter_map(|name| names::key_of_list(name)) {
         let count = counts.entry(id).or_default();
         *count = (*count).max(partition.min(u16::MAX.into()) + 1);
     }
-    Ok(counts)
+    counts
 }
 
 impl Plan {
@@ -333,12 +332,13 @@ impl Plan {
         let had_acls = has_acls(&records);
         let problems = problems.into_iter().map(Problem::missing).collect();
         let mut plan = Self { backup, records, problems, had_acls, ..Self::default() };
-        let listed = listed_topics(tier).await.map_err(|e| e.to_string())?;
+        let lists = tier.store.list(names::LISTS, &|name| name.ends_with(names::ROOT)).await;
+        let lists = lists.map_err(|e| e.to_string())?;
+        let (listed, known) = (listed_topics(&lists), plan.known_roots());
         plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
         plan.undelete(&choices.undeleted)?;
-        let known = plan.roots();
         plan.read_contents(tier, &listed, choices).await.map_err(|e| e.to_string())?;
-        plan.check_uploads(tier, &known).await.map_err(|e| e.to_string())?;
+        plan.check_uploads(tier, &lists, &known).await.map_err(|e| e.to_string())?;
         let (defaults, unreadable) = tier.all_defaults().await.map_err(|e| e.to_string())?;
         plan.notes.extend(unreadable.iter().map(ToString::to_string));
         plan.merge_retention(&defaults);

@@ -90,6 +90,25 @@ fn a_start_from_an_older_snapshot_deletes_nothing_and_recover_adopts_the_rest() 
     assert_reads(&cluster, 0..900);
 }
 
+#[test]
+fn a_recovery_after_a_start_from_a_stopped_nodes_copy_needs_the_option() {
+    let (mut cluster, _bucket) = filled("");
+    let node = cluster.node_mut(1);
+    let snapshot = node.dir.join("snapshot");
+    node.stop();
+    copy(&node.data, &snapshot);
+    node.restart();
+    write(node, 400..730);
+    await_offset(node, LOCAL, 720);
+    node.stop();
+    copy(&snapshot, &node.data);
+    node.restart();
+    await_doctor(node, "After a start from old disks");
+    node.stop();
+
+    recover_replacing(node, "has run from old disks");
+}
+
 /// Recovers from metadata that lacks the topic `t`, or only its tiering.
 fn recover_from_before_tiering(
     settings: &str,

@@ -145,5 +145,5 @@ def start_from_old_disks(world: World, topic: str) -> None:
     check_kept(world, store, partition, before)
     world.expect("doctor", is_reported)
     world.stop(nodes, hands_over=False)
-    run_recovery(world)
+    run_recovery(world, replaces_records=True)
     offloaded(world, partition.topic.name)

@@ -73,8 +73,8 @@ def surveys_of(world: World) -> Path:
     return world.deployment.scratch / "surveys"
 
 
-def run_recovery(world: World) -> None:
-    """All nodes are stopped."""
+def run_recovery(world: World, replaces_records: bool = False) -> None:
+    """All nodes are stopped. If it `replaces_records` that were acknowledged, the plan must say so."""
     backup, nodes, surveys = world.part(Backup), list(world.deployment.nodes.values()), surveys_of(world)
     clear(surveys)
     advised: list[str] = []
@@ -84,6 +84,8 @@ def run_recovery(world: World) -> None:
             raise Violation("recover-refused", f"{action} on node {node.id}: {done.text}")
         if action == "plan":
             advised = [flag for flag in ["--replace-records"] if flag in done.text]
+    if replaces_records and not advised:
+        raise Violation("recover-unwarned", done.text)
     world.log(done.text)
     world.start(nodes)
     done = world.tool("recover", "verify", "--dir", surveys)
