@@ -14,7 +14,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::survey::Survey;
+use super::{some, survey::Survey};
 use crate::{
     backup::Bucket,
     base::{PartitionId, Uuid},
@@ -70,8 +70,8 @@ struct Root {
     topic_id: [u8; 16],
     partition: PartitionId,
     name: String,
-    /// Its writer has another cluster id.
-    is_foreign: bool,
+    /// The cluster id of its writer, if that is another.
+    foreign_id: Option<String>,
 }
 
 /// Why the bucket's records can differ from the local ones at the same offsets.
@@ -87,8 +87,9 @@ impl Fork {
             Self::OtherOwner => format!(
                 "found in the bucket: an owner that the metadata does not know, or an earlier one, \
                  may have uploaded to {partitions} tiered partition(s). Those uploads are adopted, \
-                 and can replace local records. That is right if this cluster has made them. \
-                 Otherwise restore with --point from before the other cluster took the bucket"
+                 and can replace local records. That is right if this cluster has made them, or \
+                 was restored from them. Otherwise restore with --point from before the other \
+                 cluster took the bucket"
             ),
             Self::OldDisks => format!(
                 "this cluster has run from old disks, or from a copy of its files. In {partitions} \
@@ -161,7 +162,7 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
                     topic_id,
                     partition,
                     name: name.to_owned(),
-                    is_foreign: writer.cluster_id != cluster_id,
+                    foreign_id: Some(writer.cluster_id.clone()).filter(|id| id != cluster_id),
                 }),
                 None => _ = with_own_root.insert(topic_id),
             }
@@ -289,15 +290,15 @@ pub(super) struct Adoption {
 
 /// `source` is the surviving metadata.
 pub(super) fn unsettle(source: &Image, recovered: &Image, surveys: &[Survey]) -> Adoption {
-    let (mut kept, mut adopted) = (BTreeSet::new(), BTreeSet::new());
+    let (mut kept, mut adopted) = (BTreeSet::new(), BTreeMap::new());
     for seen in surveys.iter().map(|survey| &survey.bucket) {
         let has_claim = seen.has_lineage_of(source);
         for root in &seen.other_roots {
             let key = (Uuid(root.topic_id), root.partition);
             match source.tiers().heads().get(&key).filter(|head| !head.is_backup) {
                 Some(head) if head.root == root.name => {}
-                Some(_) if has_claim || root.is_foreign => _ = kept.insert(key),
-                _ => _ = adopted.insert(key),
+                Some(_) if has_claim || root.foreign_id.is_some() => _ = kept.insert(key),
+                _ => _ = adopted.insert(key, root.foreign_id.as_deref()),
             }
         }
     }
@@ -308,14 +309,20 @@ pub(super) fn unsettle(source: &Image, recovered: &Image, surveys: &[Survey]) ->
         _ => None,
     };
     records.retain(|record| key_of(record).is_none_or(|key| !kept.contains(&key)));
-    let adopted = records.iter().filter_map(key_of).filter(|key| adopted.contains(key)).count();
+    let writer = |record| adopted.get(&key_of(record)?).copied();
+    let writers: Vec<_> = records.iter().filter_map(writer).collect();
 
     let tiered = records.iter().filter_map(key_of).count();
     let fork = surveys.iter().find_map(|survey| survey.bucket.fork_from(source));
     let risk = match fork {
         Some(fork) if tiered > 0 => Some(fork.describe(tiered)),
-        _ => (adopted > 0).then(|| Fork::OtherOwner.describe(adopted)),
+        _ => (!writers.is_empty()).then(|| Fork::OtherOwner.describe(writers.len())),
     };
+    let ids: BTreeSet<_> = writers.into_iter().flatten().collect();
+    let risk = risk.map(|risk| match ids.is_empty() {
+        true => risk,
+        false => format!("{risk}. Uploads have another cluster id: {}", some(ids)),
+    });
     let ignored = (!kept.is_empty()).then(|| {
         format!(
             "found in the bucket: another owner, or this cluster before a claim, has uploaded to \

@@ -57,10 +57,17 @@ pub(super) struct Chosen {
     pub(super) newest: Point,
     /// The number of the oldest point that is kept.
     pub(super) oldest: u64,
-    /// The numbers of the kept points before it, if the operator has chosen it.
-    pub(super) earlier: Vec<u64>,
+    /// Of all kept points.
+    numbers: Vec<u64>,
     /// Why it may not be the one that the operator means.
     pub(super) problems: Vec<Problem>,
+}
+
+impl Chosen {
+    /// The numbers of the kept points before `point`.
+    pub(super) fn before(&self, point: &Point) -> &[u64] {
+        &self.numbers[..self.numbers.partition_point(|number| *number < point.header.number)]
+    }
 }
 
 /// The kept points.
@@ -181,21 +188,20 @@ pub(super) async fn choose(
             return Err(format!("--point {number}: the bucket has the points {oldest} to {last}"));
         }
         Some(PointChoice::Time(ms)) => number_at(tier, &numbers, ms).await?,
-        None => return choose_newest(tier, newest, oldest, unreadable).await,
+        None => return choose_newest(tier, newest, numbers, unreadable).await,
     };
     let mut point = Bucket(tier).point(number).await.map_err(text)?;
     drop_expired(&mut point, &numbers);
 
     let is_named = matches!(choice, Some(PointChoice::Number(_)));
     let problems = doubt.into_iter().map(Problem::with_fix).collect();
-    let earlier = numbers.into_iter().take_while(|other| *other < number).collect();
-    Ok(Some(Chosen { point, is_named, newest, oldest, earlier, problems }))
+    Ok(Some(Chosen { point, is_named, newest, oldest, numbers, problems }))
 }
 
 async fn choose_newest(
     tier: &Tier,
     newest: Point,
-    oldest: u64,
+    numbers: Vec<u64>,
     unreadable: Option<StoreError>,
 ) -> Result<Option<Chosen>, String> {
     let Header { number, taken_ms, was_complete, .. } = newest.header;
@@ -218,8 +224,8 @@ async fn choose_newest(
     }
 
     let problems = problems.into_iter().map(Problem::with_fix).collect();
-    let (point, earlier) = (newest.clone(), Vec::new());
-    Ok(Some(Chosen { point, is_named: false, newest, oldest, earlier, problems }))
+    let (point, oldest) = (newest.clone(), numbers.first().copied().unwrap_or(0));
+    Ok(Some(Chosen { point, is_named: false, newest, oldest, numbers, problems }))
 }
 
 /// Names the kept point with records that `entry` of `point` has lost, as by an unclean election.

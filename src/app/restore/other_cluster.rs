@@ -8,7 +8,7 @@ use super::{
     plan::{head_of, id_of},
 };
 use crate::{
-    backup::Bucket,
+    backup::{Bucket, point::Point},
     metadata::tiers::{Head, Key},
     net::bucket::StoreError,
     tier::{
@@ -18,6 +18,9 @@ use crate::{
         ownership::Token,
     },
 };
+
+/// More than a cluster writes between the loss of its bucket and its next check.
+const LATE_POINTS_MAX: usize = 4;
 
 /// The name of each partition's newest root. `lists` are the paths below [`names::LISTS`].
 pub(crate) fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
@@ -72,22 +75,63 @@ async fn interrupts<E>(
     Ok(false)
 }
 
-/// The problem with a point that the other cluster has written.
-pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem> {
-    let Chosen { point, newest, earlier, .. } = chosen;
-    let timeline_of = async |number| Bucket(tier).point(number).await.map(|p| p.body.timeline);
-    let found = interrupts((point.body.timeline, newest.body.timeline), earlier, timeline_of).await;
+fn position_of(lineage: &str, owners: &[Owner]) -> Option<usize> {
+    owners.iter().position(|owner| Token::parse(&owner.token).lineage == lineage)
+}
 
+/// The point of a later owner that comes just before `newest`. A cluster notices only after some
+/// seconds that it has lost the bucket, and can write a point meanwhile.
+async fn overtaken(tier: &Tier, chosen: &Chosen) -> Result<Option<Point>, StoreError> {
+    let owners = tier.owners().await?;
+    let position = |point: &Point| position_of(&point.body.metadata.as_ref()?.lineage, &owners);
+    let Some(writer) = position(&chosen.newest).filter(|at| at + 1 < owners.len()) else {
+        return Ok(None);
+    };
+
+    for number in chosen.before(&chosen.newest).iter().rev().take(LATE_POINTS_MAX) {
+        let point = Bucket(tier).point(*number).await?;
+        if position(&point) > Some(writer) {
+            return Ok(Some(point));
+        }
+    }
+    Ok(None)
+}
+
+/// Why the chosen point may have another cluster's records.
+async fn doubt(tier: &Tier, chosen: &Chosen) -> Result<Option<String>, StoreError> {
+    let Chosen { point, newest, .. } = chosen;
     let number = point.header.number;
-    let text = match found {
-        Ok(true) => format!(
+    let overtaken = overtaken(tier, chosen).await?;
+    let own = overtaken.as_ref().unwrap_or(newest);
+    if number > own.header.number {
+        return Ok(Some(format!(
+            "point {number} was written by a cluster that had just lost the bucket. Pass --point \
+             {} for the newest point of the cluster that took it",
+            own.header.number
+        )));
+    }
+
+    let timeline_of = async |number| Bucket(tier).point(number).await.map(|p| p.body.timeline);
+    let timelines = (point.body.timeline, own.body.timeline);
+    Ok(interrupts(timelines, chosen.before(point), timeline_of).await?.then(|| {
+        format!(
             "point {number} is not in the history of the newest point, so it may have the records \
              of another cluster that had the bucket then. Choose a point from before that cluster \
              took the bucket, or from after `vltava bucket claim`"
-        ),
+        )
+    }))
+}
+
+/// The problem with a point that the other cluster has written.
+pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem> {
+    let text = match doubt(tier, chosen).await {
+        Ok(text) => text?,
         // An earlier point that has expired or is corrupt must not stop a restore.
-        Ok(false) | Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => return None,
-        Err(why) => format!("cannot check whether another cluster wrote point {number}: {why}"),
+        Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => return None,
+        Err(why) => {
+            let number = chosen.point.header.number;
+            format!("cannot check whether another cluster wrote point {number}: {why}")
+        }
     };
     Some(Risk::OtherCluster.problem(text))
 }
@@ -115,8 +159,7 @@ impl Plan {
         known: &BTreeMap<Key, String>,
     ) -> Result<(), StoreError> {
         let owners = tier.owners().await?;
-        let is_own = |owner: &Owner| Token::parse(&owner.token).lineage == self.backup.lineage;
-        let earlier = &owners[..owners.iter().position(is_own).unwrap_or(0)];
+        let earlier = &owners[..position_of(&self.backup.lineage, &owners).unwrap_or(0)];
         let newest = newest_roots(lists);
 
         let problem = |(name, key, head): (String, Key, &Head)| {

@@ -5,6 +5,11 @@ use crate::harness::CLUSTER_ID;
 
 /// Production has the offsets up to 100, and a restored cluster has uploaded others after them.
 fn taken(settings: &str, staging_id: &str) -> (Cluster, Bucket) {
+    let (production, _staging, bucket) = with_staging(settings, staging_id);
+    (production, bucket)
+}
+
+fn with_staging(settings: &str, staging_id: &str) -> (Cluster, Cluster, Bucket) {
     let (production, bucket) = start(1, settings);
     create(production.node(1), &[]);
     write(production.node(1), 0..100);
@@ -25,7 +30,7 @@ fn taken(settings: &str, staging_id: &str) -> (Cluster, Bucket) {
     if settings == POINTS {
         point(staging.node(1));
     }
-    (production, bucket)
+    (production, staging, bucket)
 }
 
 fn claim(node: &Node) {
@@ -147,4 +152,39 @@ fn a_restore_without_points_refuses_uploads_from_before_the_claim() {
     await_doctor(node, "that this log lacks");
     tool(node, "bucket clean --execute --discard-records").unwrap();
     await_saved(node, "t-0", SEGMENT);
+}
+
+#[test]
+fn a_restore_refuses_a_point_that_the_other_cluster_wrote_after_the_claim() {
+    let (mut production, staging, bucket) = with_staging(POINTS, CLUSTER_ID);
+    let (node, late) = (production.node_mut(1), staging.node(1));
+    let owners = bucket.path().join("vltava/owner");
+    let owner_objects = || owners.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    late.freeze();
+    let before: Vec<_> = owner_objects().collect();
+    claim(node);
+    await_saved(node, "t-0", 100);
+    node.stop();
+
+    // Staging does not see the claim, as if its last check were still valid.
+    let claims = owner_objects().filter(|path| !before.contains(path));
+    let claims: Vec<_> = claims.map(|path| (fs::read(&path).unwrap(), path)).collect();
+    claims.iter().for_each(|(_, path)| fs::remove_file(path).unwrap());
+    late.thaw();
+    eventually("staging writes a point", || tool(late, "backup now").is_ok());
+    drop(staging);
+    claims.iter().for_each(|(content, path)| fs::write(path, content).unwrap());
+
+    assert_fails(plan(node), "had just lost the bucket");
+}
+
+#[test]
+fn a_recovery_without_metadata_names_the_other_cluster() {
+    const STAGING_ID: &str = "AAAAAAAAAAAAAAAAAAAACA";
+    let (mut production, _bucket) = taken(POINTS, STAGING_ID);
+    let node = production.node_mut(1);
+    node.stop();
+    fs::remove_dir_all(node.data.join("__cluster_metadata-0")).unwrap();
+
+    recover_replacing(node, STAGING_ID);
 }
