@@ -508,3 +508,8 @@ fn a_known_flipped_offset_stays_corrupt_when_its_successor_is_lost() {
 fn a_successor_may_still_lead_in_an_earlier_epoch() {
     assert_holds(BAD_DISK_SEEDS + 3_100_100);
 }
+
+#[test]
+fn a_known_flip_behind_a_gap_stays_corrupt_after_a_kill() {
+    assert_holds(BAD_DISK_SEEDS + 3_162_375);
+}

@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 
 use super::{
-    Manifest,
+    Manifest, ScrubScope,
     integrity_test::{edit, fetch, file, start, stop},
+    scrub,
 };
 use crate::{
     base::Offset,
@@ -106,4 +107,25 @@ fn a_lower_epoch_in_its_first_batch_does_not_cut_the_active_segment() {
     edit(&fs, &path, |bytes| bytes[EPOCH_BYTE] ^= 1);
 
     assert_eq!(start(&fs, &small()).borrow().log_end_offset(), 4);
+}
+
+#[test]
+fn a_known_flip_in_the_last_batch_behind_a_gap_outlasts_a_crash() {
+    let config = LogConfig { compact: true, ..small() };
+    for bit in [4, 8, 16] {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &config);
+        log.append_follower(&Batch::of(1, 60, 0).at(0, 0).bytes(), 0, at(0)).unwrap();
+        let size = log.size() as usize;
+        log.append_follower(&Batch::of(1, 60, 0).at(3, 0).bytes(), 0, at(0)).unwrap();
+        let log = RefCell::new(log);
+        edit(&fs, &file(&log, 0), |bytes| bytes[size + OFFSET_BYTE] ^= bit);
+        scrub(&log, ScrubScope::All, at(50_000), &mut |_| true).unwrap();
+        stop(log.into_inner(), false);
+
+        let log = start(&fs, &config).into_inner();
+
+        let ranges: Vec<_> = log.corruption().iter().map(|range| range.from..range.to).collect();
+        assert_eq!((ranges, log.log_end_offset()), (vec![1..4; 1], 4), "bit {bit}");
+    }
 }

@@ -1,5 +1,7 @@
 //! Verifying one segment after an unclean stop, when it may have no summary.
 
+use std::ops::Range;
+
 use super::epoch_evidence::{EpochEvidence, runs_in};
 use crate::{
     base::{Now, Offset},
@@ -35,12 +37,30 @@ fn is_displaced(
     (h.base_offset ^ from).count_ones() == 1 && (fits_manifest || is_suspect)
 }
 
-/// Whether the batch at `pos` is one that was `known` to have a flipped offset. Its successor, which
-/// showed that, may have been lost since.
-fn is_still_displaced(known: &Hole, pos: u64, h: &BatchHeader) -> bool {
-    known.bytes == (pos..pos + h.size as u64)
-        && h.next_offset() > known.offsets.end
-        && (h.base_offset ^ known.offsets.start).count_ones() == 1
+/// The end of the corrupt range, if the batch at `pos` is one that was `known` to have a flipped
+/// offset. What showed that, its successor or the log's end, may have been lost since. The log had
+/// reached `recorded_end`.
+fn still_displaced(
+    known: &Hole,
+    (pos, h): (u64, &BatchHeader),
+    is_tail: bool,
+    recorded_end: Offset,
+) -> Option<Offset> {
+    let Range { start, end } = known.offsets;
+    if known.bytes != (pos..pos + h.size as u64) || h.next_offset() <= end {
+        return None;
+    }
+
+    // In a compacted log the range can begin with a gap. After an interrupted repair, the batch
+    // that followed the range can be in its place.
+    let bases = start..end - i64::from(h.last_offset_delta);
+    let has_left = h.base_offset != end
+        && (0..Offset::BITS - 1).any(|bit| bases.contains(&(h.base_offset ^ (1 << bit))));
+    if h.next_offset() <= recorded_end {
+        (has_left || (h.base_offset ^ start).count_ones() == 1).then_some(h.next_offset())
+    } else {
+        (has_left && is_tail).then_some(end)
+    }
 }
 
 /// What a pass over a segment found.
@@ -167,14 +187,13 @@ impl Log {
                     Hole::new(from..from + i64::from(h.last_offset_delta) + 1, pos..size, cause)
                 }
                 Item::Batch(pos, h)
-                    if h.next_offset() <= expected.end
-                        && segment
-                            .holes()
-                            .iter()
-                            .any(|known| is_still_displaced(known, pos, &h)) =>
+                    if let Some(end) = segment.holes().iter().find_map(|known| {
+                        let is_tail = segment.next.is_none() && known.bytes.end == size;
+                        still_displaced(known, (pos, &h), is_tail, expected.end)
+                    }) =>
                 {
                     let cause = format!("wrong base offset at position {pos}");
-                    Hole::new(from..h.next_offset(), pos..pos + h.size as u64, cause)
+                    Hole::new(from..end, pos..pos + h.size as u64, cause)
                 }
                 Item::Batch(pos, h) => {
                     // The epoch file may be as old as the segment.
