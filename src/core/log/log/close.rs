@@ -9,7 +9,11 @@ use super::{
 };
 use crate::{
     base::{Now, Offset, Uuid},
-    log::{dir::state::CleanEntry, error::LogError, names},
+    log::{
+        dir::state::CleanEntry,
+        error::{LogError, is_missing},
+        names,
+    },
 };
 
 /// A log whose files are complete but not synced.
@@ -83,11 +87,20 @@ impl Log {
     /// # Errors
     /// `Full`, `Io`.
     pub fn continue_close(&mut self, closing: &Closing) -> Result<(), LogError> {
-        if closing.epochs.is_none() || !self.is_unchanged(closing) {
+        if closing.epochs.is_none() {
             return Ok(());
         }
         let (from, to) = (self.unsynced_epochs(), self.folder().join(names::EPOCHS));
-        self.dir.fs().rename(&from, &to).map_err(|e| self.fault("renaming", &from, e))
+        if !self.is_unchanged(closing) {
+            // The next load removes it otherwise.
+            _ = self.dir.fs().remove_file(&from);
+            return Ok(());
+        }
+        self.dir.fs().rename(&from, &to).map_err(|source| match is_missing(&source) {
+            // Somebody has deleted it. The disk is sound, and `close_clean` writes the file again.
+            true => LogError::Io { context: format!("renaming {}", from.display()), source },
+            false => self.fault("renaming", &from, source),
+        })
     }
 
     /// The last step, with the result of [`Log::close_clean`].
@@ -117,9 +130,9 @@ impl Log {
             && closing.epochs.as_ref().is_none_or(|text| *text == self.epochs.text())
     }
 
-    /// The name that `write_atomic` uses too, so that a leftover is overwritten.
+    /// Not the name that `write_atomic` uses: a flush may write the epoch file between the steps.
     fn unsynced_epochs(&self) -> PathBuf {
-        self.folder().join(format!("{}.tmp", names::EPOCHS))
+        self.folder().join(format!("{}.closing{}", names::EPOCHS, names::TMP))
     }
 
     fn closed_entry(&mut self) -> Result<Option<CleanEntry>, LogError> {
@@ -209,6 +222,24 @@ mod tests {
             assert_eq!(log.epochs.text(), "0\n2\n0 0\n1 3\n", "{seed}");
             append(&mut log, &batch(end - 1), 0).unwrap();
             assert_eq!(log.log_end_offset(), i64::from(end), "{seed}: a retry is no new record");
+        }
+    }
+
+    #[test]
+    fn a_flush_or_a_deletion_between_the_steps_leaves_the_directory_online() {
+        for deletes in [false, true] {
+            let fs = sim(1);
+            let mut log = new_log(&fs, &small());
+            append(&mut log, &batch(0), 0).unwrap();
+            let closing = log.begin_close().unwrap().unwrap();
+            match deletes {
+                true => log.dir.fs().remove_file(&log.unsynced_epochs()).unwrap(),
+                false => log.flush(at(1)).unwrap(),
+            }
+
+            assert_eq!(log.continue_close(&closing).is_err(), deletes);
+            assert_eq!(log.dir.offline_reason(), None);
+            assert!(log.close_clean(at(9)).unwrap().is_some());
         }
     }
 
