@@ -18,7 +18,7 @@ use vltava_app::{
             scrub,
         },
     },
-    record::BatchHeader,
+    record::{BatchHeader, batch::crc32c},
     replica::table::Slot,
     testing::{corruption::Corruption, fs::SimFs},
 };
@@ -32,6 +32,8 @@ use crate::{
     world::World,
 };
 
+/// A start uses it if a power cut has torn the manifest.
+const SYNCED_MANIFEST: &str = ".vltava_manifest.tmp";
 const MANIFEST_END_FIELD: usize = 5;
 const MANIFEST_EPOCH_FIELD: usize = 9;
 
@@ -60,6 +62,13 @@ fn headers(mut bytes: &[u8]) -> Vec<BatchHeader> {
         bytes = rest;
     }
     found
+}
+
+/// The text of a file in the log directory, if it matches the checksum in its first line.
+fn intact_body(fs: &SimFs, name: &str) -> Option<String> {
+    let text = String::from_utf8(fs.read(&Path::new(DATA).join(name), u64::MAX).ok()?).ok()?;
+    let (head, body) = text.split_once('\n')?;
+    (head == format!("0 {:08x}", crc32c(body.as_bytes()))).then(|| body.to_owned())
 }
 
 struct Locked<'a>(&'a Slot);
@@ -198,8 +207,7 @@ impl World {
         let key = self.key_in(topic, partition.parse().ok()?)?;
         let committed = self.oracle.committed.get(&key)?.last()?.epoch;
 
-        let manifest = fs.read(&Path::new(DATA).join(MANIFEST), u64::MAX).ok()?;
-        let manifest = String::from_utf8_lossy(&manifest);
+        let manifest = [MANIFEST, SYNCED_MANIFEST].iter().find_map(|name| intact_body(fs, name))?;
         let line = manifest.lines().find(|l| l.starts_with(&format!("{topic} {partition} ")))?;
         let field = |at| line.split(' ').nth(at).and_then(|word| word.parse::<i64>().ok());
         let end = field(MANIFEST_END_FIELD).filter(|end| *end < self.oracle.committed_end(key))?;

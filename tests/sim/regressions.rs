@@ -513,3 +513,8 @@ fn a_successor_may_still_lead_in_an_earlier_epoch() {
 fn a_known_flip_behind_a_gap_stays_corrupt_after_a_kill() {
     assert_holds(BAD_DISK_SEEDS + 3_162_375);
 }
+
+#[test]
+fn a_revert_behind_a_torn_manifest_is_the_known_exception() {
+    assert!(run(BAD_DISK_SEEDS + 3_174_646, Detail::Counted).unwrap().is_excused);
+}

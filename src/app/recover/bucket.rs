@@ -92,10 +92,11 @@ impl Fork {
                  cluster took the bucket"
             ),
             Self::OldDisks => format!(
-                "this cluster has run from old disks, or from a copy of its files. In {partitions} \
-                 tiered partition(s), the bucket's records can replace those written since, not \
-                 all of which are quarantined. To save them, start the cluster and consume them \
-                 first. To give up the bucket's newer records instead, run `vltava bucket claim`"
+                "this cluster may have run from old disks, or from a copy of its files. In \
+                 {partitions} tiered partition(s), the bucket's records can replace those written \
+                 since, not all of which are quarantined. To save them, start the cluster and \
+                 consume them first. To give up the bucket's newer records instead, run `vltava \
+                 bucket claim`"
             ),
         }
     }

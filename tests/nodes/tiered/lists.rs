@@ -82,7 +82,7 @@ fn a_start_from_an_older_snapshot_deletes_nothing_and_recover_adopts_the_rest() 
     eventually("old records are readable", || end_of(&fetch(node, &[0], 1 << 20)[0]) == Some(90));
     assert_eq!(bucket.objects(".log"), before);
     node.stop();
-    recover_replacing(node, "has run from old disks");
+    recover_replacing(node, "have run from old disks");
     node.restart();
     await_offset(node, LATEST, 720);
     write(node, 720..900);
@@ -106,7 +106,7 @@ fn a_recovery_after_a_start_from_a_stopped_nodes_copy_needs_the_option() {
     await_doctor(node, "After a start from old disks");
     node.stop();
 
-    recover_replacing(node, "has run from old disks");
+    recover_replacing(node, "have run from old disks");
 }
 
 /// Recovers from metadata that lacks the topic `t`, or only its tiering.

@@ -190,6 +190,13 @@ impl World {
             life.cleaner = None;
             let epoch = life.epoch;
             upkeep_driver::close_clean(&life.table, epoch);
+
+            // A stop does not wait for a retention pass that has begun.
+            let slots = life.table.all();
+            let starts = || slots.iter().map(|slot| slot.lock().log.log_start_offset());
+            let closed: Vec<_> = starts().collect();
+            upkeep_driver::Work::Retention.run(&life.table);
+            assert!(starts().eq(closed), "retention has changed a closed log");
         }
         let down = self.between(100 * MS, 2 * SECOND);
         let marker = Path::new(DATA).join(".kafka_cleanshutdown");
