@@ -44,6 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/recovery/leftovers.rs:remove", "takes a permit for files of records"),
     ("src/core/log/log/home.rs:remove", "derived files, as it asserts"),
     ("src/core/log/log/home.rs:create", "a new segment, a derived file or an unfinished copy"),
+    ("src/core/log/log/close.rs:continue_close", "an outdated copy of the epoch file"),
     ("src/core/log/log/append.rs:roll", "an empty segment"),
     ("src/core/log/log/clean.rs:discard_cleaned", "an unfinished copy"),
     ("src/core/log/log/clean.rs:take_in", "an unfinished copy"),

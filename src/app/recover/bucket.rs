@@ -14,7 +14,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{some, survey::Survey};
+use super::{newest_roots, some, survey::Survey, writer_of};
 use crate::{
     backup::Bucket,
     base::{PartitionId, Uuid},
@@ -33,7 +33,6 @@ use crate::{
     },
     node::tier_driver::with_bucket,
     pb::backup::State,
-    restore::{newest_roots, writer_of},
     tier::{
         names,
         ownership::{Token, TokenState},

@@ -27,6 +27,7 @@ mod replicas;
 mod survey;
 mod topics;
 mod verify;
+mod writers;
 
 pub(crate) use confirm::{lift_hold, pending_deletions};
 pub(crate) use install::{install, is_installed};
@@ -34,6 +35,7 @@ pub(crate) use liveness::check_quorum_is_lost;
 pub(crate) use outcome::Outcome;
 pub(crate) use survey::Survey;
 pub(crate) use verify::verify;
+pub(crate) use writers::{newest_roots, writer_of};
 
 /// An error that names its file.
 fn at<E: std::fmt::Display>(path: &std::path::Path) -> impl FnOnce(E) -> String {

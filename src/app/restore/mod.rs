@@ -26,7 +26,6 @@ pub(crate) mod watch;
 
 pub(crate) use self::{
     choice::{PointChoice, list},
-    other_cluster::{newest_roots, writer_of},
     plan::{Choices, Plan},
     problem::{Problem, Risk, advice},
     retention::Target,

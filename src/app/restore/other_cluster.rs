@@ -11,34 +11,12 @@ use crate::{
     backup::{Bucket, point::Point},
     metadata::tiers::{Head, Key},
     net::bucket::StoreError,
-    tier::{
-        Tier,
-        names::{self, WriterTag},
-        owner_driver::Owner,
-        ownership::Token,
-    },
+    recover::{newest_roots, writer_of},
+    tier::{Tier, owner_driver::Owner, ownership::Token},
 };
 
 /// More than a cluster writes between the loss of its bucket and its next check.
 const LATE_POINTS_MAX: usize = 4;
-
-/// The name of each partition's newest root. `lists` are the paths below [`names::LISTS`].
-pub(crate) fn newest_roots(lists: &[String]) -> BTreeMap<Key, &str> {
-    let mut newest = BTreeMap::<Key, &str>::new();
-    for path in lists {
-        let name = path.rsplit('/').next().filter(|name| names::is_root(name));
-        if let Some((key, name)) = names::key_of_list(path).zip(name) {
-            newest.entry(key).and_modify(|root| *root = name.max(root)).or_insert(name);
-        }
-    }
-    newest
-}
-
-/// The one of `owners` that has written the list `name`.
-pub(crate) fn writer_of<'a>(name: &str, owners: &'a [Owner]) -> Option<&'a Owner> {
-    let tag = WriterTag::of_list(name)?;
-    owners.iter().rfind(|owner| WriterTag::of_lineage(Token::parse(&owner.token).lineage) == tag)
-}
 
 /// Whether one of the points `earlier` than that of the timeline `chosen` has the timeline `newest`.
 /// A restore from points begins a new timeline, and a claim returns to an old one.
