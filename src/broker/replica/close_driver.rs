@@ -44,6 +44,8 @@ fn stop_moves(table: &ReplicaTable) {
 
 fn close_dir(table: &ReplicaTable, index: usize, broker_epoch: i64) {
     let (dir, slots) = (&table.dirs()[index], table.stored_in(index));
+    slots.iter().for_each(|slot| slot.begin_closing());
+
     let closed = close_logs(&dir.log_dir, &slots, table.clock.now());
     let (mut entries, mut clean) = (BTreeMap::new(), true);
     for (slot, closed) in slots.iter().zip(closed) {

@@ -72,6 +72,8 @@ pub struct Slot {
     deferred: Mutex<Vec<Update>>,
     /// Spares every request that lock.
     has_deferred: AtomicBool,
+    /// The broker stops, and only the close may still touch the log.
+    is_closing: AtomicBool,
     /// What clients write and read of the topic, if that is counted.
     pub(super) traffic: Option<Arc<Traffic>>,
 }
@@ -149,6 +151,7 @@ impl Slot {
             contention: Contention::default(),
             deferred: Mutex::default(),
             has_deferred: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             traffic,
         })
     }
@@ -192,7 +195,8 @@ impl Slot {
         Ok(self.apply_deferred(partition.ok_or(ErrorCode::KafkaStorageError)?))
     }
 
-    /// Locks the partition for work that may touch the disk, unless that is stalled.
+    /// Locks the partition for work that may touch the disk, unless that is stalled or the log is
+    /// being closed.
     pub(super) fn lock_for_io(&self) -> Result<MutexGuard<'_, Partition>, ErrorCode> {
         // Unlike a wait in the disk, this one ends if the disk turns out to be stalled.
         while self.is_disk_crowded(BLOCKED_PER_DISK) && !self.is_stalled() {
@@ -200,10 +204,19 @@ impl Slot {
         }
 
         let partition = self.try_lock()?;
+        if self.is_closing.load(Ordering::Acquire) {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         match self.is_stalled() || blocking::is_abandoned() {
             true => Err(ErrorCode::KafkaStorageError),
             false => Ok(partition),
         }
+    }
+
+    /// Fails every later [`Slot::lock_for_io`]. A stop cannot cancel work that has a thread already,
+    /// such as retention, and the next start trusts what the close has recorded.
+    pub(super) fn begin_closing(&self) {
+        self.is_closing.store(true, Ordering::Release);
     }
 
     /// Whether another topic has taken this replica's directory name in `dir`, as it may while the

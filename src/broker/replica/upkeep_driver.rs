@@ -221,10 +221,6 @@ fn write_manifest(table: &ReplicaTable, dir: usize, durable: bool) {
 /// cleans calls this when it is done.
 pub fn retention_of(table: &ReplicaTable, slot: &Slot) {
     let Ok(mut partition) = slot.lock_for_io() else { return };
-    // A stop does not wait for a pass, and the next start trusts what the close has recorded.
-    if table.moves.is_stopped() {
-        return;
-    }
     let now = table.clock.now();
     let rolled = partition.log.rest_if_idle(now).and_then(|()| partition.roll_if_due(now));
     let expired = rolled.and_then(|()| match partition.log.is_cleaning() {

@@ -152,7 +152,7 @@ impl Moves {
         self.stopped.store(true, Ordering::Release);
     }
 
-    pub(in crate::replica) fn is_stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
 
