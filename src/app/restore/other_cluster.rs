@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use vltava_client::partial::Gap;
+
 use super::{
     Plan, Problem, Risk,
     choice::Chosen,
@@ -13,6 +15,7 @@ use crate::{
     net::bucket::StoreError,
     recover::{newest_roots, writer_of},
     tier::{Tier, owner_driver::Owner, ownership::Token},
+    tools::output,
 };
 
 /// More than a cluster writes between the loss of its bucket and its next check.
@@ -102,14 +105,15 @@ async fn doubt(tier: &Tier, chosen: &Chosen) -> Result<Option<String>, StoreErro
 
 /// The problem with a point that the other cluster has written.
 pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem> {
+    let question = format!("whether another cluster wrote point {}", chosen.point.header.number);
     let text = match doubt(tier, chosen).await {
         Ok(text) => text?,
         // An earlier point that has expired or is corrupt must not stop a restore.
-        Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => return None,
-        Err(why) => {
-            let number = chosen.point.header.number;
-            format!("cannot check whether another cluster wrote point {number}: {why}")
+        Err(why @ (StoreError::Missing(_) | StoreError::Corrupt(..))) => {
+            output::warn([Gap::unchecked(question, why)]);
+            return None;
         }
+        Err(why) => format!("cannot check {question}: {why}"),
     };
     Some(Risk::OtherCluster.problem(text))
 }

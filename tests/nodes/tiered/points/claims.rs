@@ -176,6 +176,12 @@ fn a_restore_refuses_a_point_that_the_other_cluster_wrote_after_the_claim() {
     claims.iter().for_each(|(content, path)| fs::write(path, content).unwrap());
 
     assert_fails(plan(node), "had just lost the bucket");
+
+    // Only the point before it shows that.
+    let points = bucket.of_points("points");
+    fs::write(&points[points.len() - 2], "corrupt").unwrap();
+    let said = plan(node).unwrap_or_else(|said| said);
+    assert!(said.contains("incomplete: whether another cluster wrote point"), "{said}");
 }
 
 #[test]
