@@ -66,6 +66,8 @@ struct State {
     position: Position,
     /// The timestamp of the last record that another program wrote.
     foreign_ms: Option<i64>,
+    /// The timestamp of the last batch.
+    written_ms: Option<i64>,
 }
 
 impl State {
@@ -105,6 +107,7 @@ impl State {
                 }
             }
             (at.offset, at.last_epoch) = (header.next_offset(), header.partition_leader_epoch);
+            self.written_ms = Some(header.max_timestamp);
         }
         if at.offset == from {
             // Compaction has left nothing in between.
@@ -120,6 +123,22 @@ struct Reader {
     state: State,
     /// When the last successful catch-up began. It serves all who asked before.
     caught_up: Option<Instant>,
+    /// The end of the log at the first catch-up.
+    first_end: Option<Offset>,
+}
+
+impl Reader {
+    /// At the end of the log: if nothing was written since this node's files were copied, their
+    /// original may have gone on. Only the first end counts, or a slow clock would make each skip
+    /// cause the next.
+    fn check_copy(&mut self, copied_ms: Option<i64>) {
+        let State { store, position, written_ms, .. } = &mut self.state;
+        let is_first_end = *self.first_end.get_or_insert(position.offset) == position.offset;
+
+        if is_first_end && written_ms.zip(copied_ms).is_some_and(|(last, copied)| last < copied) {
+            store.note_gap();
+        }
+    }
 }
 
 /// The registry of one broker. It reads nothing before its first use.
@@ -253,6 +272,9 @@ impl Registry {
                     .map_err(|e| e.to_string())??,
             };
             if reader.state.position.offset >= high_watermark {
+                if !is_lagging {
+                    reader.check_copy(self.log.copied_ms());
+                }
                 self.state.store(Arc::new(reader.state.clone()));
                 if is_lagging {
                     return Err("its new leader waits for in-sync replicas".to_owned());

@@ -27,9 +27,10 @@
 //! A log can also lose records within one lineage. So every change has a counter, with the sum of
 //! all contexts' counters, which compaction preserves. Ids skip ahead unless the last counter
 //! accounts for the log: the sum is right, no placeholder for lost records follows, and this node
-//! has never read a later counter. A log that merely ends early shows nothing, so `node/loading`
-//! appends a placeholder to a file copy. A witness in the metadata would reveal more such logs, but
-//! would cost a commit of the quorum for each schema.
+//! has never read a later counter. A log that merely ends early shows nothing. So ids also skip if
+//! this node's files are a copy that is younger than the last record, and `node/loading` appends a
+//! placeholder to the copy of a running node. Nothing reveals a block snapshot of all nodes: it would
+//! also revert a witness in the metadata, and a skip at every start would use up the ids.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

@@ -86,6 +86,8 @@ pub trait SchemaLog: Send + Sync {
     fn server(&self) -> Server;
     /// Changes with every event after which the log may lack committed records.
     fn lineage(&self) -> String;
+    /// When this node's files were created as a copy of older ones, if they are known to be one.
+    fn copied_ms(&self) -> Option<i64>;
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
     /// The produce quota of `user`, in bytes per second; infinite without one.

@@ -188,7 +188,7 @@ pub(crate) async fn start(
         entropy: Arc::clone(&world.entropy),
     });
     late.is(&broker);
-    let registry = super::registry_driver::start(&broker);
+    let registry = super::registry_driver::start(&broker, dirs.copied_ms);
     if let Some(subject) = &world.subject {
         // As with the replicas.
         let _ = subject.registry.set(Arc::clone(&registry));

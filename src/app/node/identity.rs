@@ -6,13 +6,14 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use crate::{
     base::{
         Uuid,
         limits::open_log_files_max,
-        ports::{Clock, Entropy, Fs},
+        ports::{Clock, Entropy, Fs, OpenMode},
     },
     config::{
         ServerConfig,
@@ -20,6 +21,7 @@ use crate::{
             Ensemble, Identity, META_PROPERTIES, META_PROPERTIES_BYTES_MAX, METADATA_LOG,
             MetaProperties,
         },
+        registry,
     },
     log::{DirState, FileCache, LogDir},
     metadata::{
@@ -48,6 +50,8 @@ pub(crate) struct Directories {
     pub(crate) has_metadata: bool,
     /// The broker epoch of the last run, if every directory was stopped cleanly.
     pub(crate) previous_epoch: Option<i64>,
+    /// When files in the log directories were last copied, as far as their times show.
+    pub(crate) copied_ms: Option<i64>,
 }
 
 impl Directories {
@@ -166,6 +170,8 @@ pub(crate) fn open(
             tracing::info!("The copy lacks metadata offsets {} to {}", lost.start, lost.end - 1);
         }
     }
+    let schemas = registry::topic(config);
+    let copied_ms = opened.iter().filter_map(|(path, ..)| copied_ms(&**fs, path, schemas)).max();
     let ids = complete_ids(&identity, config, &**fs, clock, entropy)?;
     let id_of = |path: &Path| ids.get(path).copied().unwrap_or_default();
     let id = id_of(&config.metadata_log_dir);
@@ -186,7 +192,28 @@ pub(crate) fn open(
         metadata: (id, metadata),
         has_metadata,
         previous_epoch: None,
+        copied_ms,
     })
+}
+
+/// When files of the log directory `dir` were last copied. `rsync` creates only the files that have
+/// changed, so those of the registry's `topic` count too.
+fn copied_ms(fs: &dyn Fs, dir: &Path, topic: &str) -> Option<i64> {
+    let log = dir.join(format!("{topic}-0"));
+    let files = fs.read_dir(&log).unwrap_or_default().into_iter().map(|file| log.join(file.name));
+    files.chain([dir.join(META_PROPERTIES)]).filter_map(|path| birth_of_copy(fs, &path)).max()
+}
+
+/// A tool that preserves times, such as `cp -a`, `tar` or `rsync -a`, leaves a file that was modified
+/// before its birth.
+fn birth_of_copy(fs: &dyn Fs, path: &Path) -> Option<i64> {
+    let modified_ms = fs.open(path, OpenMode::Read).ok()?.modified_ms().ok()?;
+
+    let id = fs.file_id(path)?;
+    let (_inode, birth) = id.split_once(' ')?;
+    let (seconds, nanos) = birth.split_once('.')?;
+    let birth = Duration::new(seconds.parse().ok()?, nanos.parse().ok()?);
+    i64::try_from(birth.as_millis()).ok().filter(|birth_ms| *birth_ms > modified_ms)
 }
 
 fn warn_of_copies(dirs: BTreeSet<&Path>) {

@@ -52,9 +52,9 @@ const TOPIC_RESOURCE: i32 = 2;
 const CLIENT_ID: &str = "schema-registry";
 
 /// It costs nothing until it is served, or a topic is validated.
-pub(super) fn start(broker: &Arc<Broker>) -> Arc<Registry> {
+pub(super) fn start(broker: &Arc<Broker>, copied_ms: Option<i64>) -> Arc<Registry> {
     let topic = registry::topic(&broker.settings).to_owned();
-    let log = Log { broker: Arc::downgrade(broker), topic, idle: Mutex::default() };
+    let log = Log { broker: Arc::downgrade(broker), topic, copied_ms, idle: Mutex::default() };
     let limits = Limits {
         total: broker.settings.layers.get(registry::MAX_BYTES),
         per_user: broker.settings.layers.get(registry::USER_MAX_BYTES),
@@ -101,6 +101,7 @@ impl SchemaValidator for Validator {
 struct Log {
     broker: Weak<Broker>,
     topic: String,
+    copied_ms: Option<i64>,
     /// The oldest first.
     idle: Mutex<Vec<(NodeId, PeerClient)>>,
 }
@@ -465,6 +466,10 @@ impl SchemaLog for Log {
         let restores = partition.map_or(0, |p| p.leader_epoch / RESTORED_EPOCHS);
         let unclean = partition.and_then(|p| p.unclean_epoch()).unwrap_or(0);
         format!("{}/{recoveries}/{restores}/{unclean}", broker.cluster_id)
+    }
+
+    fn copied_ms(&self) -> Option<i64> {
+        self.copied_ms
     }
 
     fn now_ms(&self) -> i64 {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{repair::tool, restores::shell};
 use crate::{
-    harness::{Node, PATIENCE, eventually},
+    harness::{Cluster, Node, PATIENCE, eventually},
     healing,
     tiered::Bucket,
 };
@@ -68,6 +68,34 @@ fn ids_skip_after_a_file_copy_but_not_after_a_crash() {
     shell(&node, "mv data old; mv copy data");
     node.restart();
     assert_skips_once(&mut node);
+}
+
+#[test]
+fn ids_skip_after_the_copies_of_a_stopped_cluster_are_put_back() {
+    let whole = "mv data old; cp -a backup data";
+    // As rsync does, which leaves the files that have not changed.
+    let changed = "mv data old; cp -a backup data; mv old/meta.properties data";
+
+    for (nodes, put_back) in [(1, whole), (3, whole), (1, changed)] {
+        let mut cluster = Cluster::of(nodes, REGISTRY);
+        let restart_after = |cluster: &mut Cluster, script: &str| {
+            cluster.nodes.iter_mut().for_each(Node::stop);
+            cluster.nodes.iter().for_each(|node| shell(node, script));
+            cluster.nodes.iter_mut().for_each(Node::start);
+            cluster.nodes.iter().for_each(Node::await_listening);
+        };
+        assert_eq!(register(cluster.node(1), "int"), 1);
+
+        restart_after(&mut cluster, "cp -a data backup");
+        assert_eq!(register(cluster.node(1), "long"), 2);
+
+        restart_after(&mut cluster, put_back);
+        let id = register(cluster.node(1), "string");
+        assert!(id > 10_000, "{id}");
+
+        restart_after(&mut cluster, "true");
+        assert_eq!(register(cluster.node(1), "bytes"), id + 1);
+    }
 }
 
 /// The placeholder and the counter of the skip take the offsets of that schema.
