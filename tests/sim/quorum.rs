@@ -212,7 +212,11 @@ impl World {
             let [last, before] = self.brokers[b].heard_of;
             // Of many that come at once the first counts.
             let before = if last + ONE_ROUND < self.now { last } else { before };
-            self.brokers[b].heard_of = [self.now, before];
+            // The delayed heartbeat of an earlier incarnation renews no session.
+            let registered = self.quorum.image().brokers().get(self.brokers[b].id);
+            if registered.is_none_or(|broker| broker.epoch <= r.broker_epoch) {
+                self.brokers[b].heard_of = [self.now, before];
+            }
             if r.want_shut_down {
                 self.quorum.asked_to_stop.push((r.broker_id, r.broker_epoch));
             }
