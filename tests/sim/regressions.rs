@@ -518,3 +518,18 @@ fn a_known_flip_behind_a_gap_stays_corrupt_after_a_kill() {
 fn a_revert_behind_a_torn_manifest_is_the_known_exception() {
     assert!(run(BAD_DISK_SEEDS + 3_174_646, Detail::Counted).unwrap().is_excused);
 }
+
+#[test]
+fn a_checkpoint_does_not_commit_the_records_of_a_reverted_segment() {
+    assert_holds(BAD_DISK_SEEDS + 3_202_983);
+}
+
+#[test]
+fn a_truncation_is_completed_wherever_a_power_cut_tore_it() {
+    assert_holds(BAD_DISK_SEEDS + 3_207_643);
+}
+
+#[test]
+fn a_heartbeat_of_an_earlier_incarnation_renews_no_session() {
+    assert_holds(BAD_DISK_SEEDS + 3_241_809);
+}

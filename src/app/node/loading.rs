@@ -16,7 +16,7 @@ use crate::{
         CleanEntry, DirState, FoundPartition, Log, LogError,
         dir::created,
         gate::Reason,
-        integrity::{Elsewhere, Manifest, outline, skip_gaps},
+        integrity::{Elsewhere, FiledEpochs, Manifest, outline, skip_gaps},
         names::Fate,
         open_or_defer,
     },
@@ -325,6 +325,9 @@ fn open(
     // A copy's metadata and epoch files may be much older than its segments.
     expected.epoch_max = job.leader_epoch.filter(|_| !log_dir.is_copy());
     let outline = outline(manifest, &job.tp, job.topic_id);
+    let needs_epochs = expected.start.is_none() && !state.clean;
+    let filed = needs_epochs.then(|| FiledEpochs::read(&log_dir, &job.tp)).flatten();
+
     let opened = open_or_defer(log_dir, init, expected, outline, table.clock.now());
     let opened = opened.map(|(log, full)| {
         if let Some(e) = full {
@@ -350,12 +353,13 @@ fn open(
     let opened = opened.and_then(|log| made_durable(log, &job.settings, table.clock.now()));
     table.recovery.opened();
     match opened {
-        Ok(log) => {
-            let start = log.log_start_offset();
+        Ok(mut log) => {
+            let checkpointed = state.high_watermarks.get(&job.tp).copied();
             // The manifest is at least as new as the checkpoint, and has a checksum.
-            let mark = match expected.start {
-                Some(_) => expected.acknowledged,
-                None => state.high_watermarks.get(&job.tp).copied().unwrap_or(start),
+            let mark = match (expected.start, checkpointed, filed) {
+                (Some(_), ..) => expected.acknowledged,
+                (None, Some(mark), Some(filed)) => filed.confirm(&mut log, mark, table.clock.now()),
+                (None, mark, _) => mark.unwrap_or_else(|| log.log_start_offset()),
             };
             let partition = Partition::new(Arc::clone(&table.brokers), log, job.settings, mark);
             table.add(&job.tp, job.topic_id, dir, partition);

@@ -79,7 +79,8 @@ fn ids_skip_after_the_copies_of_a_stopped_cluster_are_put_back() {
     for (nodes, put_back) in [(1, whole), (3, whole), (1, changed)] {
         let mut cluster = Cluster::of(nodes, REGISTRY);
         let restart_after = |cluster: &mut Cluster, script: &str| {
-            cluster.nodes.iter_mut().for_each(Node::stop);
+            cluster.nodes.iter().for_each(Node::terminate);
+            cluster.nodes.iter_mut().for_each(|node| assert!(node.ended().success()));
             cluster.nodes.iter().for_each(|node| shell(node, script));
             cluster.nodes.iter_mut().for_each(Node::start);
             cluster.nodes.iter().for_each(Node::await_listening);

@@ -67,6 +67,7 @@ mod scrub;
 pub(super) mod state;
 #[cfg(test)]
 mod taint_test;
+mod watermark;
 
 #[doc(hidden)]
 pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};
@@ -76,3 +77,4 @@ pub use outline::Outline;
 pub use peer::{PeerRead, Peers, digest, read_for_peer};
 pub use repair::{Repaired, repair};
 pub use scrub::{Interrupted, LogAccess, ScrubScope, scrub};
+pub use watermark::FiledEpochs;

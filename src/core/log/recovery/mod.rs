@@ -292,11 +292,18 @@ mod tests {
         (1..4).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
         drop(log);
 
-        // It is corruption without a manifest, or if the rest of the sector is not zeros.
-        for (byte, start, end) in [(0, Some(0), 1), (0, None, 4), (0xff, Some(0), 4)] {
+        // The zeros begin at the new end, or within a batch behind it. They are corruption without
+        // a manifest, or if the records were committed.
+        let cases = [
+            (kept..1024, Some(0), 1, 1),
+            (kept + 30..1024, Some(0), 1, 1),
+            (kept..1024, None, 1, 4),
+            (kept..1024, Some(0), 4, 4),
+        ];
+        for (zeros, start, acknowledged, end) in cases {
             let left = fs.killed();
             let file = left.open(&segment(0, names::LOG), OpenMode::ReadWrite).unwrap();
-            file.write_all_at(&[&vec![byte; 1024 - kept as usize]], kept).unwrap();
+            file.write_all_at(&[&vec![0; zeros.clone().count()]], zeros.start).unwrap();
 
             let init = LogInit {
                 tp: crate::base::TopicPartition::new("t", 0),
@@ -306,9 +313,10 @@ mod tests {
                 first_dirty: None,
                 recovery: Recovery::Unclean { recovery_point: 4 },
             };
-            let expected = Expected { start, ..Expected::default() };
+            let expected =
+                Expected { start, acknowledged, end: acknowledged, ..Expected::default() };
             let log = Log::open_expecting(dir(&left), init, expected, at(0)).unwrap();
-            assert_eq!(log.log_end_offset(), end, "{byte} {start:?}");
+            assert_eq!(log.log_end_offset(), end, "{zeros:?} {start:?}");
         }
     }
 

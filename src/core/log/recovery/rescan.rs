@@ -223,16 +223,15 @@ impl Log {
                 Item::Corrupt(hole) => hole,
             };
             let is_tail = segment.next.is_none() && hole.bytes.end == size;
-            // The recovery point is lowered only after a truncation. Only a manifest tells which
-            // records none can have removed.
-            let was_truncated = segment.next.is_none()
+            // The recovery point is lowered only after a truncation, which a power cut can tear
+            // anywhere. Only a manifest tells which records none can have removed.
+            let may_be_truncated = segment.next.is_none()
                 && !expected.writes_survived
                 && expected.start.is_some()
-                && hole.offsets.start >= expected.acknowledged
-                && walk.is_partial_truncation(hole.bytes.start).map_err(fault)?;
+                && hole.offsets.start >= expected.acknowledged;
             let was_on_disk = hole.offsets.start < expected.end
                 || segment.holes().iter().any(|known| known.overlaps(&hole.offsets))
-                || (!is_tail && !was_truncated && hole.offsets.end <= recovery_point);
+                || (!is_tail && !may_be_truncated && hole.offsets.end <= recovery_point);
             let interrupted = is_tail
                 && (self.config.preallocate
                     || walk.is_partial_write(hole.bytes.start).map_err(fault)?);

@@ -234,18 +234,6 @@ impl Walk {
         })
     }
 
-    /// Whether a truncation at `pos` has begun: file systems zero the rest of the last block before
-    /// they commit the new size. A failing disk would have zeroed the whole sector.
-    pub(in crate::log) fn is_partial_truncation(&mut self, pos: u64) -> io::Result<bool> {
-        const SECTOR_BYTES: u64 = 512;
-        // Up to the end of the batch length, which is never zero.
-        const ZEROS_MIN: u64 = 12;
-        let rest = pos.next_multiple_of(SECTOR_BYTES) - pos;
-
-        Ok(rest >= ZEROS_MIN
-            && self.window.bytes(pos, rest as usize)?.iter().all(|byte| *byte == 0))
-    }
-
     /// Whether the file has more bytes from `pos` on, and they begin and end with zeros.
     fn is_unwritten(&mut self, pos: u64) -> io::Result<bool> {
         const SAMPLE_BYTES: usize = 4096;
