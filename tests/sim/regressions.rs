@@ -533,3 +533,8 @@ fn a_truncation_is_completed_wherever_a_power_cut_tore_it() {
 fn a_heartbeat_of_an_earlier_incarnation_renews_no_session() {
     assert_holds(BAD_DISK_SEEDS + 3_241_809);
 }
+
+#[test]
+fn a_revert_to_a_newer_epoch_is_the_known_exception() {
+    assert!(run(BAD_DISK_SEEDS + 3_245_426, Detail::Counted).unwrap().is_excused);
+}

@@ -82,14 +82,15 @@ impl Recoveries {
 }
 
 impl World {
-    /// Whether a reverted segment has brought back records that a newer epoch had replaced.
+    /// Whether a reverted segment has brought back records that another epoch had replaced.
     fn has_reverted_records(&mut self, b: usize, key: Key, slot: &Slot, seen: Seen) -> bool {
         let from = self.bad_disk.struck_unseen.get(&key).filter(|_| self.has_bad_disk(b));
         let Some(from) = from.copied() else { return false };
         self.has_replaced_records(b, key, slot, seen, from)
     }
 
-    /// Whether the log has a record from `from` on, in whose place a newer epoch has committed one.
+    /// Whether the log has a record from `from` on, in whose place another epoch's is committed. That
+    /// epoch can be the older one, if a later leader has committed its records.
     fn has_replaced_records(
         &mut self,
         b: usize,
@@ -102,7 +103,7 @@ impl World {
         let committed = self.oracle.committed.get(&key).map_or(&[][..], Vec::as_slice);
         content
             .iter()
-            .any(|(at, rec)| committed.get(*at as usize).is_some_and(|c| c.epoch > rec.epoch))
+            .any(|(at, rec)| committed.get(*at as usize).is_some_and(|c| c.epoch != rec.epoch))
     }
 
     pub fn check_new_leader(&mut self, b: usize, key: Key, slot: &Slot, seen: Seen) {
