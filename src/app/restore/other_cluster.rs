@@ -60,32 +60,71 @@ fn position_of(lineage: &str, owners: &[Owner]) -> Option<usize> {
     owners.iter().position(|owner| Token::parse(&owner.token).lineage == lineage)
 }
 
+fn writer_position(point: &Point, owners: &[Owner]) -> Option<usize> {
+    position_of(&point.body.metadata.as_ref()?.lineage, owners)
+}
+
 /// The point of a later owner that comes just before `newest`. A cluster notices only after some
 /// seconds that it has lost the bucket, and can write a point meanwhile.
-async fn overtaken(tier: &Tier, chosen: &Chosen) -> Result<Option<Point>, StoreError> {
-    let owners = tier.owners().await?;
-    let position = |point: &Point| position_of(&point.body.metadata.as_ref()?.lineage, &owners);
-    let Some(writer) = position(&chosen.newest).filter(|at| at + 1 < owners.len()) else {
+async fn overtaken(
+    tier: &Tier,
+    chosen: &Chosen,
+    owners: &[Owner],
+) -> Result<Option<Point>, StoreError> {
+    let writer = writer_position(&chosen.newest, owners);
+    if writer.is_none_or(|at| at + 1 == owners.len()) {
         return Ok(None);
-    };
+    }
 
     for number in chosen.before(&chosen.newest).iter().rev().take(LATE_POINTS_MAX) {
         let point = Bucket(tier).point(*number).await?;
-        if position(&point) > Some(writer) {
+        if writer_position(&point, owners) > writer {
             return Ok(Some(point));
         }
     }
     Ok(None)
 }
 
-/// Why the chosen point may have another cluster's records.
-async fn doubt(tier: &Tier, chosen: &Chosen) -> Result<Option<String>, StoreError> {
+/// Whether a point may have another cluster's records.
+enum Verdict {
+    Own,
+    /// With the fix.
+    Foreign(String),
+    /// With the reason.
+    Unknown(String),
+}
+
+/// Judges the point `number` of a restored cluster, which is `owners[writer]` and has written the
+/// newest readable point too. Only a point of a later owner would show which history continues.
+fn judge_by_owners(number: u64, writer: usize, owners: &[Owner]) -> Verdict {
+    let earlier = &owners[..writer];
+    let writer = &owners[writer];
+    let lineage = Token::parse(&writer.token).lineage;
+    let last = owners.last().filter(|last| Token::parse(&last.token).lineage != lineage);
+    let Some(last) = last else { return Verdict::Own };
+
+    let id = &last.cluster_id;
+    if *id != writer.cluster_id && earlier.iter().any(|owner| owner.cluster_id == *id) {
+        return Verdict::Foreign(format!(
+            "point {number} was written by cluster {}, from which cluster {id} has taken the \
+             bucket back. Choose a point from before the former took the bucket",
+            writer.cluster_id
+        ));
+    }
+    Verdict::Unknown(format!(
+        "a restored cluster wrote it, and cluster {id} has taken the bucket since, but has no \
+         readable point"
+    ))
+}
+
+async fn judge(tier: &Tier, chosen: &Chosen) -> Result<Verdict, StoreError> {
     let Chosen { point, newest, .. } = chosen;
     let number = point.header.number;
-    let overtaken = overtaken(tier, chosen).await?;
+    let owners = tier.owners().await?;
+    let overtaken = overtaken(tier, chosen, &owners).await?;
     let own = overtaken.as_ref().unwrap_or(newest);
     if number > own.header.number {
-        return Ok(Some(format!(
+        return Ok(Verdict::Foreign(format!(
             "point {number} was written by a cluster that had just lost the bucket. Pass --point \
              {} for the newest point of the cluster that took it",
             own.header.number
@@ -93,29 +132,37 @@ async fn doubt(tier: &Tier, chosen: &Chosen) -> Result<Option<String>, StoreErro
     }
 
     let timeline_of = async |number| Bucket(tier).point(number).await.map(|p| p.body.timeline);
-    let timelines = (point.body.timeline, own.body.timeline);
-    Ok(interrupts(timelines, chosen.before(point), timeline_of).await?.then(|| {
-        format!(
+    let timeline = point.body.timeline;
+    if interrupts((timeline, own.body.timeline), chosen.before(point), timeline_of).await? {
+        return Ok(Verdict::Foreign(format!(
             "point {number} is not in the history of the newest point, so it may have the records \
              of another cluster that had the bucket then. Choose a point from before that cluster \
              took the bucket, or from after `vltava bucket claim`"
-        )
-    }))
+        )));
+    }
+
+    let is_restored = timeline != 0 && timeline == own.body.timeline;
+    let writer = writer_position(own, &owners).filter(|_| is_restored);
+    Ok(writer.map_or(Verdict::Own, |writer| judge_by_owners(number, writer, &owners)))
 }
 
-/// The problem with a point that the other cluster has written.
+/// The problem with a point that the other cluster has written. Warns if that is unknown.
 pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem> {
     let question = format!("whether another cluster wrote point {}", chosen.point.header.number);
-    let text = match doubt(tier, chosen).await {
-        Ok(text) => text?,
+    let verdict = judge(tier, chosen).await.unwrap_or_else(|why| match why {
         // An earlier point that has expired or is corrupt must not stop a restore.
-        Err(why @ (StoreError::Missing(_) | StoreError::Corrupt(..))) => {
+        StoreError::Missing(_) | StoreError::Corrupt(..) => Verdict::Unknown(why.to_string()),
+        _ => Verdict::Foreign(format!("cannot check {question}: {why}")),
+    });
+
+    match verdict {
+        Verdict::Own => None,
+        Verdict::Foreign(text) => Some(Risk::OtherCluster.problem(text)),
+        Verdict::Unknown(why) => {
             output::warn([Gap::unchecked(question, why)]);
-            return None;
+            None
         }
-        Err(why) => format!("cannot check {question}: {why}"),
-    };
-    Some(Risk::OtherCluster.problem(text))
+    }
 }
 
 impl Plan {

@@ -142,6 +142,30 @@ fn a_restore_refuses_a_point_of_the_other_cluster() {
 }
 
 #[test]
+fn a_restore_doubts_the_other_cluster_if_the_points_after_the_claim_are_lost() {
+    let cases = [
+        ("AAAAAAAAAAAAAAAAAAAACA", "--accept other-cluster"),
+        (CLUSTER_ID, "incomplete: whether another cluster wrote point"),
+    ];
+    for (staging_id, doubt) in cases {
+        let (mut production, bucket) = taken(POINTS, staging_id);
+        let node = production.node_mut(1);
+        let before = bucket.of_points("points");
+        assert!(!plan(node).unwrap().contains("incomplete"));
+
+        claim(node);
+        await_saved(node, "t-0", 100);
+        node.kill();
+        for lost in bucket.of_points("points").iter().filter(|point| !before.contains(point)) {
+            fs::remove_file(lost).unwrap();
+        }
+
+        let said = plan(node).unwrap_or_else(|said| said);
+        assert!(said.contains(doubt), "{said}");
+    }
+}
+
+#[test]
 fn a_restore_without_points_refuses_uploads_from_before_the_claim() {
     let (production, _bucket) = taken("", CLUSTER_ID);
     let node = production.node(1);
