@@ -538,3 +538,8 @@ fn a_heartbeat_of_an_earlier_incarnation_renews_no_session() {
 fn a_revert_to_a_newer_epoch_is_the_known_exception() {
     assert!(run(BAD_DISK_SEEDS + 3_245_426, Detail::Counted).unwrap().is_excused);
 }
+
+#[test]
+fn a_replica_that_an_undelete_dropped_is_not_lost_when_it_is_assigned_back() {
+    assert_holds(MANAGED_SEEDS + 3_248_781);
+}

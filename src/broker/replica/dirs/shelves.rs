@@ -1,7 +1,10 @@
 //! The replicas of topics that are kept for undelete: their logs are shelved when the topic is
 //! deleted, opened again when it is restored, and removed when the metadata forgets it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
     base::{TopicPartition, Uuid},
@@ -105,7 +108,7 @@ impl ReplicaTable {
 
     /// Removes the shelved logs that `image` has no use for.
     pub(in crate::replica) fn purge_shelves(&self, image: &Image) {
-        for dir in self.dirs() {
+        for (index, dir) in self.dirs().iter().enumerate() {
             let keys = dir.log_dir.shelved().into_iter().map(|(key, _)| key);
             let is_spare =
                 |key: &Key| !self.keeps_shelved(*key, image) || self.by_id(key.0, key.1).is_some();
@@ -113,6 +116,18 @@ impl ReplicaTable {
             if logs.is_empty() {
                 continue;
             }
+
+            // An undelete without this replica ends its move, and it may be assigned back.
+            let undeleted = logs.iter().filter_map(|&((topic_id, partition), _)| {
+                let topic = image.topics().by_id(topic_id)?;
+                let is_gone = self.by_id(topic_id, partition).is_none();
+                is_gone.then(|| TopicPartition::new(Arc::clone(&topic.name), partition))
+            });
+            let undeleted: BTreeSet<_> = undeleted.collect();
+            if !undeleted.is_empty() {
+                self.drop_from_manifest(index, undeleted);
+            }
+
             let (log_dir, now) = (Arc::clone(&dir.log_dir), self.clock.now().mono);
             let reason = Reason::TopicPurged { metadata_offset: image.position.offset };
             if let Some(Err(e)) =
