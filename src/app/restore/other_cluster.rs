@@ -97,24 +97,28 @@ enum Verdict {
 /// Judges the point `number` of a restored cluster, which is `owners[writer]` and has written the
 /// newest readable point too. Only a point of a later owner would show which history continues.
 fn judge_by_owners(number: u64, writer: usize, owners: &[Owner]) -> Verdict {
-    let earlier = &owners[..writer];
-    let writer = &owners[writer];
+    let (earlier, later) = owners.split_at(writer);
+    let Some((writer, later)) = later.split_first() else { return Verdict::Own };
     let lineage = Token::parse(&writer.token).lineage;
-    let last = owners.last().filter(|last| Token::parse(&last.token).lineage != lineage);
-    let Some(last) = last else { return Verdict::Own };
+    let later = later.iter().filter(|owner| Token::parse(&owner.token).lineage != lineage);
+    let mut ids = later.map(|owner| &owner.cluster_id);
 
-    let id = &last.cluster_id;
-    if *id != writer.cluster_id && earlier.iter().any(|owner| owner.cluster_id == *id) {
+    let has_returned =
+        |id: &&String| **id != writer.cluster_id && earlier.iter().any(|o| o.cluster_id == **id);
+    if let Some(id) = ids.clone().find(has_returned) {
         return Verdict::Foreign(format!(
             "point {number} was written by cluster {}, from which cluster {id} has taken the \
              bucket back. Choose a point from before the former took the bucket",
             writer.cluster_id
         ));
     }
-    Verdict::Unknown(format!(
-        "a restored cluster wrote it, and cluster {id} has taken the bucket since, but has no \
-         readable point"
-    ))
+    ids.next().map_or(Verdict::Own, |id| {
+        Verdict::Unknown(format!(
+            "a restored cluster wrote it, and cluster {id} took the bucket later, but has no \
+             readable point. That is harmless after an unfinished restore. After `vltava bucket \
+             claim`, choose a point from before the restored cluster's"
+        ))
+    })
 }
 
 async fn judge(tier: &Tier, chosen: &Chosen) -> Result<Verdict, StoreError> {
@@ -223,6 +227,24 @@ mod tests {
             interrupts(pair, &numbers[..*at], timeline_of).now_or_never() == Some(Ok(true))
         };
         (0..timelines.len()).filter(is_foreign).collect()
+    }
+
+    #[test]
+    fn a_cluster_that_took_the_bucket_back_is_found_behind_later_owners() {
+        let verdict = |ids: &[&str]| {
+            let owner = |(generation, id): (u64, &&str)| Owner {
+                generation,
+                cluster_id: (*id).to_owned(),
+                token: format!("lineage{generation}"),
+            };
+            judge_by_owners(5, 1, &(1..).zip(ids).map(owner).collect::<Vec<_>>())
+        };
+
+        assert!(matches!(verdict(&["a", "b"]), Verdict::Own));
+        assert!(matches!(verdict(&["a", "b", "a"]), Verdict::Foreign(_)));
+        assert!(matches!(verdict(&["a", "b", "a", "c"]), Verdict::Foreign(_)));
+        assert!(matches!(verdict(&["a", "b", "c"]), Verdict::Unknown(_)));
+        assert!(matches!(verdict(&["a", "a", "a"]), Verdict::Unknown(_)));
     }
 
     #[test]
