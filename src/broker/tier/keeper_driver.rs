@@ -479,7 +479,9 @@ impl Keeper<'_> {
         let token = Token::parse(image.tiers().owner().map_or("", |token| token));
         let newest = tier.newest_owner().await.map_err(text)?;
         let found = standing(token, newest.as_ref());
-        if found == Standing::Owner {
+        // A copy has the owner's token too, until its keeper has watched the heartbeat.
+        let is_covered = self.epoch() <= token.covers;
+        if found == Standing::Owner && (is_covered || !tier.is_disk_copied().await.map_err(text)?) {
             return Ok(Claim::Done(format!("This cluster already owns {url}.")));
         }
         if !force {
@@ -518,7 +520,11 @@ impl Keeper<'_> {
             }
         }
         let lineage = tier.entropy.uuid().to_string();
-        self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await.map_err(text)?;
+        match self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await {
+            // The keeper's watch ends with this one, and it has replaced the token first.
+            Err(KeeperError::Controller(why)) if is_conflict(&why) => return Ok(Claim::Watching),
+            rotated => rotated.map_err(text)?,
+        }
         tracing::warn!("An operator has claimed {url} for this cluster");
         Ok(Claim::Done(format!(
             "This cluster now owns {url}. Run `vltava doctor`: it names the partitions to which \

@@ -53,6 +53,22 @@ fn a_clone_of_a_stopped_cluster_deletes_nothing_until_it_claims_the_bucket() {
 }
 
 #[test]
+fn a_claim_right_after_a_move_to_new_disks_takes_the_bucket() {
+    let (mut cluster, bucket) = filled("");
+    await_disk(&bucket);
+    cluster.node_mut(1).stop();
+    let before = bucket.objects(".log");
+
+    let moved = clone_of(&cluster.node(1).data, &bucket.settings());
+    let said = tool(moved.node(1), "bucket claim").unwrap();
+    assert!(said.contains("now owns"), "{said}");
+
+    await_offset(moved.node(1), LATEST, 400);
+    delete_records(moved.node(1), SEGMENT);
+    eventually("the first segment is gone", || !before[0].exists());
+}
+
+#[test]
 fn an_original_notices_a_clone_that_ran_meanwhile_and_takes_its_bucket_back() {
     let grace = "vltava.remote.storage.delete.grace.ms=3600000\n";
     let (mut cluster, bucket) = filled("");
