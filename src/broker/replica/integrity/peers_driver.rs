@@ -6,7 +6,7 @@ use super::scrub_driver::Scrubber;
 use crate::{
     base::{ErrorCode, NodeId, Offset},
     log::integrity::{PeerRead, Peers},
-    metadata::Image,
+    metadata::tiers::Head,
     net::{Memory, PeerClient, PeerConfig},
     replica::table::Slot,
     wire::{
@@ -23,10 +23,11 @@ const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 /// it, so that its timeout is paid once.
 pub(super) type Connections = BTreeMap<NodeId, Result<PeerClient, String>>;
 
+/// Each read uses the current metadata. During a long repair, peers upload segments and delete their
+/// local copies, and only a newer head of the bucket lists those.
 pub(super) struct RemotePeers<'a> {
     scrubber: &'a Scrubber,
     slot: &'a Slot,
-    image: Arc<Image>,
     brokers: Vec<NodeId>,
     connections: &'a mut Connections,
     failures: BTreeMap<NodeId, String>,
@@ -47,7 +48,6 @@ impl<'a> RemotePeers<'a> {
         Self {
             scrubber,
             slot,
-            image,
             brokers,
             connections,
             failures: BTreeMap::new(),
@@ -86,7 +86,8 @@ impl<'a> RemotePeers<'a> {
     ) -> Result<(PeerClient, ScrubResponse), String> {
         let terms = &self.scrubber.init.terms;
         let open = self.connections.remove(&broker).transpose()?;
-        let registered = self.image.brokers().get(broker).filter(|b| !b.fenced);
+        let image = (self.scrubber.init.image)();
+        let registered = image.brokers().get(broker).filter(|b| !b.fenced);
         let endpoint =
             registered.and_then(|b| b.endpoint(&terms.listener)).ok_or("it is down")?.clone();
         let frame =
@@ -117,17 +118,17 @@ impl<'a> RemotePeers<'a> {
         futures::executor::block_on(task).map_err(|e| e.to_string())?
     }
 
-    fn head(&self) -> Option<&Arc<crate::metadata::tiers::Head>> {
-        let head = self.image.tiers().heads().get(&(self.slot.topic_id, self.slot.partition));
+    fn head(&self) -> Option<Arc<Head>> {
+        let image = (self.scrubber.init.image)();
+        let head = image.tiers().heads().get(&(self.slot.topic_id, self.slot.partition));
         // A backup may be compacted differently, or be of a history that an election has ended.
-        head.filter(|head| head.has_segments() && !head.is_backup)
+        head.filter(|head| head.has_segments() && !head.is_backup).cloned()
     }
 
     fn read_bucket(&self, offsets: Range<Offset>) -> Result<PeerRead, String> {
         let found = self.scrubber.init.table.tiered.tier.get().zip(self.head());
         let (tier, head) = found.ok_or("this broker has no vltava.remote.storage.url")?;
-        let (tier, head, key) =
-            (Arc::clone(tier), Arc::clone(head), (self.slot.topic_id, self.slot.partition));
+        let (tier, key) = (Arc::clone(tier), (self.slot.topic_id, self.slot.partition));
         let task = self
             .scrubber
             .runtime
