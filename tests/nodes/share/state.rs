@@ -193,6 +193,8 @@ async fn state_is_kept_through_kill_9_snapshots_and_pruning() {
     assert_eq!(raw.summary(&key).await, (0, 0, -1, -1));
     let nowhere = ShareKey { partition: 2, ..key.clone() };
     let unknown = ErrorCode::UnknownTopicOrPartition;
+    // This key may belong to another partition of the state topic, which loads separately.
+    raw.read_loaded(&nowhere).await;
     assert_eq!(raw.initialize(&nowhere, 1, -1).await, unknown);
     let unasked = ReadShareGroupStateRequest { group_id: String::new(), topics: who(&key, -1) };
     assert_eq!(raw.ask(&unasked, 0).await.results, []);
