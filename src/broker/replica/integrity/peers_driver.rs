@@ -126,8 +126,9 @@ impl<'a> RemotePeers<'a> {
     }
 
     fn read_bucket(&self, offsets: Range<Offset>) -> Result<PeerRead, String> {
-        let found = self.scrubber.init.table.tiered.tier.get().zip(self.head());
-        let (tier, head) = found.ok_or("this broker has no vltava.remote.storage.url")?;
+        let tier = self.scrubber.init.table.tiered.tier.get();
+        let tier = tier.ok_or("this broker has no vltava.remote.storage.url")?;
+        let head = self.head().ok_or("the partition's remote segments have just been removed")?;
         let (tier, key) = (Arc::clone(tier), (self.slot.topic_id, self.slot.partition));
         let task = self
             .scrubber
