@@ -50,6 +50,9 @@ pub fn with_path(content: &[u8], using: impl FnOnce(&Path) -> io::Result<()>) ->
     })
 }
 
+/// Large enough for one request of a network volume, and small enough for the CPU's cache.
+const PREFETCH_STEP_BYTES: usize = 256 << 10;
+
 #[derive(Debug)]
 struct OsFile(fs::File);
 
@@ -68,10 +71,16 @@ impl File for OsFile {
     }
 
     fn prefetch(&self, pos: u64, len: usize) -> io::Result<()> {
-        system::read_ahead(&self.0, pos, len as u64 * 2)?;
-        // The advice only begins to read: the last byte is there when the rest is, or nearly.
-        for at in [pos, pos + len.saturating_sub(1) as u64] {
-            self.read_at(&mut [0], at)?;
+        // Sequential reads start the kernel's read-ahead, which uses large folios. That takes half
+        // the CPU of `POSIX_FADV_WILLNEED`, which saves this copy but allocates page by page.
+        let mut buf = vec![0; len.min(PREFETCH_STEP_BYTES)];
+        let mut done = 0;
+        while done < len {
+            let step = buf.len().min(len - done);
+            match self.read_at(&mut buf[..step], pos + done as u64)? {
+                0 => break,
+                read => done += read,
+            }
         }
         Ok(())
     }

@@ -91,6 +91,12 @@ impl<'a, 's> StreamFeed<'a, 's> {
     pub(super) const fn new(inflater: Inflater<'a, 's>) -> Self {
         Self { inflater, taken: 0 }
     }
+
+    /// Takes a record of which not all is inflated yet.
+    #[inline(never)]
+    fn straddling_record(&mut self) -> Result<Shape, RecordError> {
+        shape(self)
+    }
 }
 
 impl Feed for StreamFeed<'_, '_> {
@@ -128,7 +134,7 @@ impl Feed for StreamFeed<'_, '_> {
     #[inline]
     fn record(&mut self) -> Result<Shape, RecordError> {
         let mut whole = SliceFeed { rest: self.inflater.at_hand(), taken: self.taken };
-        let Ok(found) = shape(&mut whole) else { return shape(self) };
+        let Ok(found) = shape(&mut whole) else { return self.straddling_record() };
         let end = whole.taken;
         self.inflater.consume(end.wrapping_sub(self.taken));
         self.taken = end;
@@ -224,7 +230,8 @@ impl Shape {
 }
 
 /// Takes one record and checks every length in it.
-#[inline]
+#[expect(clippy::inline_always, reason = "only then does the feed stay in registers")]
+#[inline(always)]
 pub(super) fn shape(feed: &mut impl Feed) -> Result<Shape, RecordError> {
     let length =
         usize::try_from(varint(feed)?).map_err(|_| RecordError::Malformed("negative length"))?;

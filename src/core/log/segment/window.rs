@@ -1,6 +1,6 @@
 //! Buffered reads of a file that may be shorter than it should be, or have bad sectors.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{cell::Cell, io, mem::take, ops::Range, sync::Arc};
 
 use crate::{
     base::ports::{File, FileSlice},
@@ -13,6 +13,11 @@ const PAGE_BYTES: usize = 4096;
 const READ_AHEAD_MIN: usize = 2 * PAGE_BYTES;
 /// Small enough to stay in the CPU's cache between the copy and the checksum.
 pub(in crate::log) const CHUNK_BYTES: usize = 64 << 10;
+
+thread_local! {
+    /// The buffer of the last window. A fetch opens one for each step, and would zero it each time.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// How a read treats the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,8 +40,18 @@ pub(super) struct Window {
     /// Bytes from here on will hardly be needed, and get the minimum read-ahead.
     pub(super) horizon: u64,
     access: Access,
+    /// Begins with the bytes of `held`. The rest may be of another file.
     buf: Vec<u8>,
     held: Range<u64>,
+}
+
+impl Drop for Window {
+    fn drop(&mut self) {
+        if (1..=CHUNK_BYTES).contains(&self.buf.len()) {
+            // It fails only while the thread ends.
+            _ = SPARE.try_with(|spare| spare.set(take(&mut self.buf)));
+        }
+    }
 }
 
 impl Window {
@@ -100,6 +115,9 @@ impl Window {
 
     fn fill(&mut self, pos: u64, len: usize) -> io::Result<()> {
         self.held = pos..pos;
+        if self.buf.is_empty() {
+            self.buf = SPARE.try_with(Cell::take).unwrap_or_default();
+        }
         if self.buf.len() < len {
             self.buf = vec![0; len];
         }

@@ -59,11 +59,6 @@ pub(crate) fn read_cached(file: &File, buf: &mut [u8], pos: u64) -> Option<io::R
     }
 }
 
-/// Begins to read into the page cache.
-pub(crate) fn read_ahead(file: &File, pos: u64, len: u64) -> io::Result<()> {
-    Ok(rustix::fs::fadvise(file, pos, NonZeroU64::new(len), Advice::WillNeed)?)
-}
-
 pub(crate) fn evict(file: &File, pos: u64, len: u64) {
     if let Some(len) = NonZeroU64::new(len) {
         // Without the hint the cached copy is read, which is still correct.

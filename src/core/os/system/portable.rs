@@ -43,10 +43,6 @@ pub(crate) fn read_cached(_: &File, _: &mut [u8], _pos: u64) -> Option<io::Resul
     None
 }
 
-pub(crate) fn read_ahead(_: &File, _pos: u64, _len: u64) -> io::Result<()> {
-    Ok(())
-}
-
 pub(crate) fn evict(_: &File, _pos: u64, _len: u64) {}
 
 pub(crate) fn bypass_cache(_: &File, _is_direct: bool) {}
