@@ -7,6 +7,7 @@ use crate::{
     config::ServerConfig,
     log::{LogDir, LogError, dir::held},
     os::mapping,
+    sched::threads,
 };
 
 /// Lets `dir` hold appends, if the configuration and its file system allow that.
@@ -15,22 +16,35 @@ pub(super) fn start(
     dir: &Arc<LogDir>,
     entropy: &dyn Entropy,
 ) -> io::Result<()> {
-    // A mapped write to a failed disk ends the process, which must not take other directories along.
-    if !config.roles.broker || !config.replica.hold_appends || config.log_dirs.len() != 1 {
+    if !config.roles.broker || !config.replica.hold_appends {
         return Ok(());
     }
 
-    if !mapping::is_safe_in(dir.path()) {
+    if let Some(why) = find_obstacle(config, dir) {
         tracing::info!(
             dir = %dir.path().display(),
-            "Small appends are not combined, and cost more CPU: that needs ext4, or XFS without \
-             reflinks (vltava.log.hold.appends.enable)"
+            "Small appends are not combined, and cost more CPU (vltava.log.hold.appends.enable). \
+             Combining them uses a memory-mapped file, {why}"
         );
         return Ok(());
     }
 
-    let terms = held::Terms::new(mapping::map, entropy.u64());
+    let terms = held::Terms::new(mapping::map, entropy.u64()).on_cores(threads::cores());
     held::start(dir, terms.at_rate(config.replica.hold_appends_rate as u64))
+}
+
+/// A mapped write that fails ends the process.
+fn find_obstacle(config: &ServerConfig, dir: &LogDir) -> Option<&'static str> {
+    if config.log_dirs.len() != 1 {
+        Some("so one failed disk would stop the whole broker. It needs a single entry in log.dirs")
+    } else if !mapping::is_safe_in(dir.path()) {
+        Some(
+            "so a full disk could crash the broker on this file system. It needs ext4, or XFS \
+             created with `mkfs.xfs -m reflink=0`",
+        )
+    } else {
+        None
+    }
 }
 
 /// Writes out what `dirs` hold, and removes their rings.

@@ -36,16 +36,18 @@ fn page(payload: &[u8]) -> Vec<u8> {
 }
 
 /// A ring of held appends without a salt, whose first half has `record` with a valid check.
-fn ring(record: &[u8]) -> Vec<u8> {
+fn ring(record: &[u8], lanes: usize) -> Vec<u8> {
     let name = record.first_chunk().map_or(0, |length| usize::from(u16::from_be_bytes(*length)));
     let (head, batches) = record.split_at(record.len().min(name + 34));
     let check = crc32c(head).rotate_left(16) ^ crc32c(batches);
     let half = [&(record.len() as u32).to_be_bytes()[..], &check.to_be_bytes(), record].concat();
 
     let used = (half.len() as u64).to_be_bytes();
-    let mut file = [&b"vltava-held-1\n\0\0"[..], &[0; 8], &used, &used].concat();
-    file.resize(4096, 0);
-    [file, half].concat()
+    let magic = if lanes == 1 { b"vltava-held-1\n\0\0" } else { b"vltava-held-2\n\0\0" };
+    let mut header = [&magic[..], &[0; 8], &used, &used, &[0; 8], &lanes.to_be_bytes()].concat();
+    header.resize(4096, 0);
+    let unused = vec![0; half.len()];
+    [header, half, unused].concat().repeat(lanes)
 }
 
 fuzz_target!(|data: &[u8]| {
@@ -59,7 +61,8 @@ fuzz_target!(|data: &[u8]| {
     fs.write_atomic(&root.join(".vltava_journal.0"), &journal.concat()).unwrap();
     fs.write_atomic(&root.join(".vltava_journal.1"), data).unwrap();
     let last = data.rsplit(|b| *b == b'|').next().unwrap();
-    let held = if data.len().is_multiple_of(2) { ring(last) } else { last.to_vec() };
+    let held =
+        if data.len().is_multiple_of(2) { ring(last, 1 + last.len() % 2) } else { last.to_vec() };
     fs.write_atomic(&root.join("vltava-held-appends"), &held).unwrap();
     _ = ShelfMarks::parse(&format!("0 {:08x}\n{}", crc32c(data), String::from_utf8_lossy(data)));
     let (dir, state) = LogDir::open(fs, root, Arc::new(FileCache::new(8))).unwrap();

@@ -73,7 +73,7 @@ impl Node {
         });
     }
 
-    pub(super) fn await_metadata_everywhere(&self) {
+    pub(crate) fn await_metadata_everywhere(&self) {
         self.await_peers("brokers, topics and leaders", |port, own| {
             ask_at(port, &MetadataRequest::default(), 12).is_some_and(|view| covers(&view, own))
         });

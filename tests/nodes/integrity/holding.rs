@@ -57,6 +57,11 @@ fn has_held_manifest(node: &Node) -> bool {
 
 /// Writes to `t`, and kills the node, until a kill meets a held append. Returns the records.
 fn kill_while_holding(node: &mut Node) -> usize {
+    kill_while_holding_with(node, |node| node.restart())
+}
+
+/// `start` follows each kill that has met none.
+fn kill_while_holding_with(node: &mut Node, start: fn(&mut Node)) -> usize {
     write(node, "t", 1, 100);
     let batch_bytes = segment(node, "t").len();
 
@@ -72,7 +77,8 @@ fn kill_while_holding(node: &mut Node) -> usize {
         node.kill();
         let has_met = is_holding(node);
         if !has_met {
-            restart(node, records);
+            start(node);
+            assert_records(node, records);
         }
         has_met
     });
@@ -81,6 +87,10 @@ fn kill_while_holding(node: &mut Node) -> usize {
 
 fn restart(node: &mut Node, records: usize) {
     node.restart();
+    assert_records(node, records);
+}
+
+fn assert_records(node: &Node, records: usize) {
     assert_eq!(offsets(node, records), (0..records as i64).collect::<Vec<_>>());
 }
 
@@ -97,6 +107,25 @@ fn a_kill_loses_no_held_append_and_a_clean_shutdown_leaves_no_ring() {
     await_ring(node);
     node.stop();
     assert!(!ring(node).exists());
+}
+
+#[test]
+fn the_lanes_of_a_large_host_are_replayed_on_a_small_one() {
+    let Some((mut cluster, _disk)) = start() else { return };
+    let start_on_32_cores = |node: &mut Node| {
+        let mut server = Command::new(env!("CARGO_BIN_EXE_vltava"));
+        node.start_by(server.env("FORCED_CORES", "32").args(["server", "start", &node.config()]));
+        node.await_listening();
+        node.await_metadata_everywhere();
+    };
+    let node = cluster.node_mut(1);
+    node.stop();
+    start_on_32_cores(node);
+
+    let records = kill_while_holding_with(node, start_on_32_cores);
+    assert!(fs::read(ring(node)).unwrap().starts_with(b"vltava-held-2"));
+    restart(node, records);
+    node.await_log("Restored held-back appends");
 }
 
 #[test]

@@ -19,6 +19,7 @@ impl World {
             busy_rate: 0,
             busy_for: Duration::ZERO,
             busy_appends: 1,
+            lanes: if self.plan.seed % 4 == 3 { 3 } else { 1 },
             half_bytes: 4096,
             write_bytes: 1000,
             ..held::Terms::new(mapping::map, self.rng.u64())

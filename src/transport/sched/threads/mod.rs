@@ -22,7 +22,7 @@ mod runtimes;
 mod standby;
 mod supervisor;
 
-use std::{sync::LazyLock, thread::available_parallelism};
+use std::{env, num::NonZero, sync::LazyLock, thread::available_parallelism};
 
 pub use self::{
     runtimes::{Runtimes, control, max, on_requests, requests, spawning_on},
@@ -37,10 +37,15 @@ pub const BLOCKED_PER_DISK: usize = 16;
 /// Name look-ups at a time. They have their own threads, since a name server can hold each for long.
 pub(crate) const RESOLVER_THREADS: usize = 16;
 
-/// The cores that this process may use, by its affinity and its cgroup's quota.
-pub(super) fn cores() -> usize {
-    static CORES: LazyLock<usize> =
-        LazyLock::new(|| available_parallelism().map_or(2, usize::from));
+/// The cores that this process may use, by its affinity and its cgroup's quota. Tests imitate a
+/// larger host with `FORCED_CORES`.
+#[must_use]
+pub fn cores() -> usize {
+    static CORES: LazyLock<usize> = LazyLock::new(|| {
+        let forced = env::var("FORCED_CORES").ok().and_then(|text| text.parse::<u8>().ok());
+        let forced = forced.and_then(|count| NonZero::new(usize::from(count)));
+        forced.or_else(|| available_parallelism().ok()).map_or(2, NonZero::get)
+    });
     *CORES
 }
 

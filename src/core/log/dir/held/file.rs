@@ -45,7 +45,7 @@ struct State {
     is_allocating: bool,
     /// It holds no further append.
     is_closed: bool,
-    /// That of the ring, when it took the last record of this file.
+    /// That of its lane, when it took the last record of this file.
     generation: Option<u32>,
     head: Vec<u8>,
     /// Since the last turn, which found the file ending at `end_at_turn`.
@@ -65,6 +65,7 @@ pub(in crate::log) struct HeldFile {
     monitor: Arc<Monitor>,
     /// The name of the partition's directory.
     partition: String,
+    lane: usize,
     write_bytes: usize,
     /// Held while the file is preallocated or truncated. Taken before `state`.
     grant: Mutex<Option<Grant>>,
@@ -83,11 +84,12 @@ impl HeldFile {
         file: Arc<dyn File>,
         monitor: Arc<Monitor>,
         partition: String,
+        lane: usize,
         size: u64,
         write_bytes: usize,
     ) -> Self {
         let state = Mutex::new(State { start: size, end_at_turn: size, ..State::default() });
-        Self { file, monitor, partition, write_bytes, grant: Mutex::default(), state }
+        Self { file, monitor, partition, lane, write_bytes, grant: Mutex::default(), state }
     }
 
     /// The holder may hang on a stalled disk, which the monitor must know of its waiters too.
@@ -140,9 +142,9 @@ impl HeldFile {
         let batches = &state.held[before..];
         let checksum = checksum(&state.head, batches);
 
-        let pushed = holds.ring.lock().as_mut().and_then(|ring| {
-            ring.push(&state.head, batches, checksum).ok()?;
-            Some((ring.generation(), ring.is_nearly_full()))
+        let pushed = holds.lanes[self.lane].0.lock().as_mut().and_then(|lane| {
+            lane.push(&state.head, batches, checksum).ok()?;
+            Some((lane.generation(), lane.is_nearly_full()))
         });
         let Some((generation, is_nearly_full)) = pushed else {
             state.held.truncate(before);
@@ -178,9 +180,10 @@ impl HeldFile {
         self.state().is_closed = true;
     }
 
-    /// Whether it is closed, and only the segment has its bytes, now that the ring has no records
-    /// but those of `generation`.
-    pub(super) fn has_ended(&self, generation: u32) -> bool {
+    /// Whether it is closed, and only the segment has its bytes, now that each lane has no records
+    /// but those of its entry in `generations`.
+    pub(super) fn has_ended(&self, generations: &[u32]) -> bool {
+        let generation = generations[self.lane];
         let state = self.state();
         state.is_closed && state.held.is_empty() && state.generation != Some(generation)
     }

@@ -1,7 +1,8 @@
 //! The bytes of the ring. Numbers are big-endian.
 //!
 //! ```text
-//! file   = magic:16 salt:u64 half_bytes:u64 state state padding half half     halves from byte 4,096
+//! file   = lane+
+//! lane   = magic:16 salt:u64 half_bytes:u64 state state lanes:u64 padding half half     halves from 4,096
 //! state  = generation:u32 used:u32       of a half; the generation's parity tells which
 //! half   = record* unused
 //! record = length:u32 check:u32 entry batch*      an entry of `journal/format`, and further batches
@@ -9,6 +10,9 @@
 //!
 //! A record counts once its half's state includes it. After a power cut the state can be newer than
 //! the half. So the check depends on the generation, and on a salt that no client knows.
+//!
+//! A file of one lane has the magic of format 11, and zero for `lanes`. The other magic keeps version
+//! 0.5.0 from taking the first lane for the whole ring.
 //!
 //! Generations begin at 2, so that a state of zeros before a half with records shows corruption.
 
@@ -20,28 +24,35 @@ use crate::{
 };
 
 const MAGIC: &[u8; 16] = b"vltava-held-1\n\0\0";
+const MAGIC_WITH_LANES: &[u8; 16] = b"vltava-held-2\n\0\0";
+const HALF_BYTES_AT: usize = 24;
 const STATES_AT: usize = 32;
+const LANES_AT: usize = 48;
 const HEADER_BYTES: usize = 4096;
 const FRAME_BYTES: usize = 8;
 const FIRST_GENERATION: u32 = 2;
 static ZEROS: [u8; 4096] = [0; 4096];
 
-const fn file_bytes(half_bytes: usize) -> usize {
+const fn lane_bytes(half_bytes: usize) -> usize {
     HEADER_BYTES + 2 * half_bytes
 }
 
 /// The largest halves, of whole pages, in a file of at most `file_bytes`.
-pub(super) fn half_bytes_in(file_bytes: u64) -> usize {
-    let pages = usize::try_from(file_bytes).unwrap_or(usize::MAX) / HEADER_BYTES;
+pub(super) fn half_bytes_in(file_bytes: u64, lanes: usize) -> usize {
+    let pages = usize::try_from(file_bytes).unwrap_or(usize::MAX) / lanes / HEADER_BYTES;
     pages.saturating_sub(1) / 2 * HEADER_BYTES
 }
 
-pub(super) fn empty_file(salt: u64, half_bytes: usize) -> Vec<u8> {
-    let mut file = [&MAGIC[..], &salt.to_be_bytes(), &(half_bytes as u64).to_be_bytes()].concat();
-    file.extend(pair(FIRST_GENERATION, 0));
-    file.extend(pair(FIRST_GENERATION - 1, 0));
-    file.resize(file_bytes(half_bytes), 0);
-    file
+/// An empty file has `lanes` of these.
+pub(super) fn empty_lane(salt: u64, half_bytes: usize, lanes: usize) -> Vec<u8> {
+    let (magic, count) = if lanes == 1 { (MAGIC, 0) } else { (MAGIC_WITH_LANES, lanes as u64) };
+
+    let mut lane = [&magic[..], &salt.to_be_bytes(), &(half_bytes as u64).to_be_bytes()].concat();
+    lane.extend(pair(FIRST_GENERATION, 0));
+    lane.extend(pair(FIRST_GENERATION - 1, 0));
+    lane.extend(count.to_be_bytes());
+    lane.resize(lane_bytes(half_bytes), 0);
+    lane
 }
 
 const fn half_of(generation: u32) -> usize {
@@ -71,10 +82,12 @@ fn take_word(bytes: &mut &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(bytes.split_off(..8)?.try_into().ok()?))
 }
 
-/// The ring of a running broker.
+/// One lane in the ring of a running broker.
 #[derive(Debug)]
-pub(super) struct Ring {
+pub(super) struct Lane {
     mapping: Box<dyn Mapping>,
+    /// Its position in the file.
+    start: usize,
     salt: u64,
     half_bytes: usize,
     /// Takes the records, and has so many bytes of them.
@@ -86,16 +99,22 @@ pub(super) struct Ring {
     used_before: usize,
     /// Beyond so many bytes, each half has only zeros and the records of its current generation.
     stale: [usize; 2],
-    /// Since [`Ring::take_appends`].
+    /// Since [`Lane::take_appends`].
     appends: u64,
 }
 
-impl Ring {
-    /// `mapping` is of an [`empty_file`].
-    pub(super) fn new(mapping: Box<dyn Mapping>, salt: u64, half_bytes: usize) -> Self {
+impl Lane {
+    /// `mapping` is of a whole file of [`empty_lane`]s.
+    pub(super) fn new(
+        mapping: Box<dyn Mapping>,
+        number: usize,
+        salt: u64,
+        half_bytes: usize,
+    ) -> Self {
         assert!(u32::try_from(half_bytes).is_ok());
         Self {
             mapping,
+            start: number * lane_bytes(half_bytes),
             salt,
             half_bytes,
             generation: FIRST_GENERATION,
@@ -120,6 +139,14 @@ impl Ring {
         std::mem::take(&mut self.appends)
     }
 
+    const fn state_at(&self, half: usize) -> usize {
+        self.start + STATES_AT + 8 * half
+    }
+
+    const fn half_at(&self, half: usize) -> usize {
+        self.start + HEADER_BYTES + half * self.half_bytes
+    }
+
     /// Adds a record, unless the half lacks space for it.
     pub(super) fn push(&mut self, head: &[u8], batches: &[u8], checksum: u32) -> io::Result<()> {
         let length = head.len() + batches.len();
@@ -130,10 +157,9 @@ impl Ring {
 
         let half = half_of(self.generation);
         let frame = pair(length as u32, check(checksum, self.salt, self.generation));
-        let pos = HEADER_BYTES + half * self.half_bytes + self.used;
-        self.mapping.write(pos, &[&frame, head, batches])?;
+        self.mapping.write(self.half_at(half) + self.used, &[&frame, head, batches])?;
         if !mutant(Mutant::HeldUncommitted) {
-            self.mapping.commit(STATES_AT + 8 * half, pair(self.generation, used as u32))?;
+            self.mapping.commit(self.state_at(half), pair(self.generation, used as u32))?;
         }
 
         self.used = used;
@@ -149,11 +175,11 @@ impl Ring {
         }
     }
 
-    /// Empties the half that [`Ring::switch`] has left.
+    /// Empties the half that [`Lane::switch`] has left.
     pub(super) fn release(&mut self) -> io::Result<()> {
         assert!(self.is_switched);
         let previous = self.generation.wrapping_sub(1);
-        self.mapping.commit(STATES_AT + 8 * half_of(previous), pair(previous, 0))?;
+        self.mapping.commit(self.state_at(half_of(previous)), pair(previous, 0))?;
         self.is_switched = false;
 
         // Only what these records have not overwritten, which under a steady load is little.
@@ -161,13 +187,13 @@ impl Ring {
         let stale = self.used_before..self.stale[half];
         for pos in stale.clone().step_by(ZEROS.len()) {
             let zeros = &ZEROS[..ZEROS.len().min(stale.end - pos)];
-            self.mapping.write(HEADER_BYTES + half * self.half_bytes + pos, &[zeros])?;
+            self.mapping.write(self.half_at(half) + pos, &[zeros])?;
         }
         self.stale[half] = self.used_before;
         Ok(())
     }
 
-    /// Whether the file has no bytes of any record.
+    /// Whether the lane has no bytes of any record.
     pub(super) fn is_blank(&self) -> bool {
         self.used == 0 && !self.is_switched && self.stale == [0; 2]
     }
@@ -176,7 +202,7 @@ impl Ring {
 /// What a ring's file has.
 #[derive(Debug, Default)]
 pub(super) struct Contents<'a> {
-    /// Oldest first, without their frames.
+    /// Those of a segment are oldest first. They are without their frames.
     pub(super) records: Vec<&'a [u8]>,
     /// Whether these are all that its states name, as after a kill.
     pub(super) is_whole: bool,
@@ -186,15 +212,36 @@ impl<'a> Contents<'a> {
     /// `head_bytes` tells the length of a record's head.
     pub(super) fn parse(file: &'a [u8], head_bytes: fn(&[u8]) -> Option<usize>) -> Self {
         let mut contents = Self::default();
-        contents.is_whole = contents.read(file, head_bytes).is_some();
+        contents.is_whole = match file.starts_with(MAGIC_WITH_LANES) {
+            true => contents.read_lanes(file, head_bytes).is_some(),
+            false => contents.read_lane(file, MAGIC, head_bytes).is_some(),
+        };
         contents
     }
 
-    fn read(&mut self, file: &'a [u8], head_bytes: fn(&[u8]) -> Option<usize>) -> Option<()> {
-        let header = &mut file.strip_prefix(MAGIC)?;
+    /// The first header gives the size of a lane. Corruption elsewhere hides no other lane.
+    fn read_lanes(&mut self, file: &'a [u8], head_bytes: fn(&[u8]) -> Option<usize>) -> Option<()> {
+        let number_at = |at: usize| usize::try_from(take_word(&mut file.get(at..)?)?).ok();
+        let half_bytes = number_at(HALF_BYTES_AT).filter(|bytes| *bytes <= file.len())?;
+        let lanes = file.chunks(lane_bytes(half_bytes));
+
+        let mut is_whole = number_at(LANES_AT) == Some(lanes.len());
+        for lane in lanes {
+            is_whole &= self.read_lane(lane, MAGIC_WITH_LANES, head_bytes).is_some();
+        }
+        is_whole.then_some(())
+    }
+
+    fn read_lane(
+        &mut self,
+        lane: &'a [u8],
+        magic: &[u8; 16],
+        head_bytes: fn(&[u8]) -> Option<usize>,
+    ) -> Option<()> {
+        let header = &mut lane.strip_prefix(magic)?;
         let salt = take_word(header)?;
         let half_bytes = usize::try_from(take_word(header)?).ok()?;
-        let (first, second) = file.get(HEADER_BYTES..)?.split_at_checked(half_bytes)?;
+        let (first, second) = lane.get(HEADER_BYTES..)?.split_at_checked(half_bytes)?;
 
         let mut halves = [(take_pair(header)?, first), (take_pair(header)?, second)];
         let [((first_generation, _), _), ((second_generation, _), _)] = halves;

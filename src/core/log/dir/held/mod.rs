@@ -9,6 +9,11 @@
 //! The ring has two halves. A *turn* (`turn`), at least every 100 ms, lets the other half take the
 //! appends, writes out all held bytes, and empties the first. It also preallocates for these segments.
 //!
+//! With more than four cores the ring has several *lanes*, each with its own halves and lock, so that
+//! appends share no lock of the whole node. A partition always uses the same lane, which keeps its
+//! records in order. Reserving space in one lane without a lock would not do: a record counts only
+//! once all before it are complete, so a preempted thread would delay all others.
+//!
 //! Invariants:
 //! - A held byte is in the ring until it is in its segment.
 //! - Bytes are held only where the segment is preallocated, so a full disk cannot strand them.
@@ -19,20 +24,22 @@
 //!   start without the ring, or by another version, counts as a power cut.
 //! - A shutdown removes the ring, unless the disk is stalled or has failed. The process then fails.
 //! - Released records are overwritten within a few turns, so that deleted data does not linger.
-//! - Locks are taken in the order partition, `upkeep`, `files`, a file's own, `ring`.
+//! - Locks are taken in the order partition, `upkeep`, `files`, a file's own, one lane's.
 //!
 //! A `write` to the ring for each request, in place of the mapping, saves nothing at saturation.
 //!
 //! Appends are not held on XFS with reflinks: `cp` would share the ring's blocks, and a mapped
 //! write could then end the process on a full disk.
 //!
-//! Only appends of up to 8 KiB are held, for at most 1,024 segments. The ring has at most 8 MiB.
+//! Only appends of up to 8 KiB are held, for at most 1,024 segments. A lane has at most 8 MiB.
 
 mod driver;
 mod file;
 mod format;
 #[cfg(test)]
 mod held_test;
+#[cfg(test)]
+mod lanes_test;
 mod replay;
 mod turn;
 
@@ -51,7 +58,7 @@ use std::{
 
 pub(in crate::log) use self::file::{Appended, HeldFile};
 pub use self::{driver::start, turn::turn};
-use self::{format::Ring, turn::Upkeep};
+use self::{format::Lane, turn::Upkeep};
 use super::LogDir;
 use crate::{
     base::{
@@ -61,6 +68,7 @@ use crate::{
         ports::{File, Fs},
     },
     log::{LogError, log::Home, names},
+    record::batch::crc32c,
 };
 
 /// Visible, so that `cp dir/*` takes it along.
@@ -71,6 +79,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 pub(in crate::log) const APPEND_BYTES_MAX: usize = 8 << 10;
 /// Each keeps a descriptor open.
 const FILES_MAX: usize = 1024;
+const CORES_PER_LANE: usize = 4;
+const LANES_MAX: usize = 8;
 /// An idle driver looks at the rate after the small appends of a busy second, divided by this.
 const LOOKS_A_SECOND: u64 = 4;
 
@@ -83,7 +93,9 @@ pub struct Terms {
     pub busy_for: Duration,
     /// The recent small appends from which a segment is busy: about twice those of a period.
     pub busy_appends: u32,
-    /// The size of each half of the ring, unless the file system is small.
+    /// From 1 to 8.
+    pub lanes: usize,
+    /// The size of each half of a lane, unless the file system is small.
     pub half_bytes: usize,
     /// A segment holds at most so much.
     pub write_bytes: usize,
@@ -101,6 +113,7 @@ impl Terms {
             busy_rate: 2000,
             busy_for: Duration::from_secs(1),
             busy_appends: 8,
+            lanes: 1,
             half_bytes: 4 << 20,
             write_bytes: 64 << 10,
             salt,
@@ -115,6 +128,12 @@ impl Terms {
             0 => Self { busy_rate, busy_for: Duration::ZERO, busy_appends: 1, ..self },
             _ => Self { busy_rate, ..self },
         }
+    }
+
+    /// The same for so many threads that append at once.
+    #[must_use]
+    pub fn on_cores(self, cores: usize) -> Self {
+        Self { lanes: cores.div_ceil(CORES_PER_LANE).clamp(1, LANES_MAX), ..self }
     }
 }
 
@@ -139,6 +158,11 @@ impl Files {
     }
 }
 
+/// Aligned, so that two lanes share no cache line.
+#[derive(Default)]
+#[repr(align(128))]
+struct LaneSlot(Mutex<Option<Lane>>);
+
 /// The held appends of one log directory.
 #[derive(Default)]
 pub(in crate::log) struct Holds {
@@ -154,7 +178,8 @@ pub(in crate::log) struct Holds {
     /// Held during a turn.
     upkeep: Mutex<Upkeep>,
     files: Mutex<Files>,
-    ring: Mutex<Option<Ring>>,
+    /// The first [`Terms::lanes`] are set while the ring takes records.
+    lanes: [LaneSlot; LANES_MAX],
 }
 
 impl fmt::Debug for Holds {
@@ -165,6 +190,7 @@ impl fmt::Debug for Holds {
 
 /// Lets `dir` hold appends from now on. The caller makes the turns; [`start`] has a thread for that.
 pub fn enable(dir: &LogDir, terms: Terms) {
+    assert!((1..=LANES_MAX).contains(&terms.lanes));
     dir.holds.terms.get_or_init(|| terms);
 }
 
@@ -204,6 +230,11 @@ impl Holds {
             self.wake();
         }
         (period != 0).then_some((period, terms.busy_appends))
+    }
+
+    /// Calls `work` for the lanes that are set, in order, with one of them locked at a time.
+    fn for_lanes<T>(&self, mut work: impl FnMut(&mut Lane) -> T) -> impl Iterator<Item = T> {
+        self.lanes.iter().map_while(move |slot| slot.0.lock().as_mut().map(&mut work))
     }
 
     fn wake(&self) {
@@ -255,7 +286,9 @@ impl Holds {
         }
 
         let monitor = Arc::clone(&home.dir.monitor);
-        let file = Arc::new(HeldFile::new(file, monitor, partition, size, terms.write_bytes));
+        let first_lane = crc32c(home.tp.topic.as_bytes());
+        let lane = first_lane.wrapping_add_signed(home.tp.partition) as usize % terms.lanes;
+        let file = Arc::new(HeldFile::new(file, monitor, partition, lane, size, terms.write_bytes));
         files.covered.insert(path.clone());
         files.registered.insert(path, Arc::clone(&file));
         Some(file)

@@ -9,7 +9,7 @@ use std::{
 
 use super::{
     HeldFile, RING_FILE, Terms,
-    format::{self, Ring},
+    format::{self, Lane},
 };
 use crate::{
     base::{
@@ -62,7 +62,7 @@ pub fn turn(dir: &LogDir, elapsed: Duration) -> Result<bool, LogError> {
         dir.end_ring(&mut upkeep, Upkeep::default())?;
     }
 
-    let held = holds.ring.lock().as_mut().map_or(0, Ring::take_appends);
+    let held: u64 = holds.for_lanes(Lane::take_appends).sum();
     let appends = held + holds.direct_appends.swap(0, Ordering::Relaxed);
     let is_busy = appends as f64 >= terms.busy_rate as f64 * elapsed.as_secs_f64();
     if let Upkeep::Unused { busy_for } = &mut *upkeep {
@@ -83,7 +83,7 @@ pub fn turn(dir: &LogDir, elapsed: Duration) -> Result<bool, LogError> {
         dir.sync_ring(&**ring_file)?;
     }
 
-    let is_blank = holds.ring.lock().as_ref().is_none_or(Ring::is_blank);
+    let is_blank = holds.for_lanes(|lane| lane.is_blank()).all(|is_blank| is_blank);
     // A segment may have been admitted just before the period ended.
     Ok(is_busy || appends > 0 || !is_blank || !holds.files.lock().registered.is_empty())
 }
@@ -91,14 +91,14 @@ pub fn turn(dir: &LogDir, elapsed: Duration) -> Result<bool, LogError> {
 impl LogDir {
     fn open_ring(&self, terms: &Terms) -> Result<Upkeep, LogError> {
         let space = self.space()?;
-        let half_bytes =
-            terms.half_bytes.min(format::half_bytes_in(space.total / FILE_SYSTEM_SHARE));
+        let file_bytes_max = space.total / FILE_SYSTEM_SHARE;
+        let half_bytes = terms.half_bytes.min(format::half_bytes_in(file_bytes_max, terms.lanes));
         // With less free, nothing is preallocated, and so nothing is held.
         if shortfall(space, PREALLOCATE_PERCENT) > 0 || half_bytes == 0 {
             return Ok(Upkeep::default());
         }
 
-        let (ring_file, ring) = match self.create_ring(&Terms { half_bytes, ..*terms }) {
+        let (ring_file, lanes) = match self.create_ring(&Terms { half_bytes, ..*terms }) {
             Ok(created) => created,
             Err(e) => {
                 tracing::warn!(
@@ -112,33 +112,40 @@ impl LogDir {
 
         self.holds.has_ring.store(true, Ordering::Release);
         Manifest::relabel(self)?;
-        *self.holds.ring.lock() = Some(ring);
+        for (slot, lane) in self.holds.lanes.iter().zip(lanes) {
+            *slot.0.lock() = Some(lane);
+        }
         Ok(Upkeep::Open { ring_file, period: 0 })
     }
 
     /// Writes and syncs every page, so that no mapped write has to allocate a block.
-    fn create_ring(&self, terms: &Terms) -> io::Result<(Arc<dyn File>, Ring)> {
+    fn create_ring(&self, terms: &Terms) -> io::Result<(Arc<dyn File>, Vec<Lane>)> {
         self.raise_barrier(barrier::RING)?;
-        let content = format::empty_file(terms.salt, terms.half_bytes);
+        let empty = format::empty_lane(terms.salt, terms.half_bytes, terms.lanes);
         let file = self.fs.open(&self.path.join(RING_FILE), OpenMode::Truncate)?;
-        file.write_all_at(&[&content], 0)?;
+        file.write_all_at(&vec![&empty[..]; terms.lanes], 0)?;
         file.sync()?;
 
-        let mapping = (terms.mapper)(&file, content.len())?;
-        Ok((file, Ring::new(mapping, terms.salt, terms.half_bytes)))
+        let map_lane = |number| {
+            let mapping = (terms.mapper)(&file, terms.lanes * empty.len())?;
+            Ok(Lane::new(mapping, number, terms.salt, terms.half_bytes))
+        };
+        let lanes = (0..terms.lanes).map(map_lane).collect::<io::Result<_>>()?;
+        Ok((file, lanes))
     }
 
-    /// Writes out all files, and empties one half. Returns the files that have not ended. `upkeep`
-    /// is locked.
+    /// Writes out all files, and empties one half of each lane. Returns the files that have not
+    /// ended. `upkeep` is locked.
     fn rotate_ring(&self) -> Result<Vec<Arc<HeldFile>>, LogError> {
         let holds = &self.holds;
-        let switch = |ring: &mut Ring| {
-            ring.switch();
-            ring.generation()
+        let switch = |lane: &mut Lane| {
+            lane.switch();
+            lane.generation()
         };
-        let Some(generation) = holds.ring.lock().as_mut().map(switch) else {
+        let generations: Vec<_> = holds.for_lanes(switch).collect();
+        if generations.is_empty() {
             return Ok(Vec::new());
-        };
+        }
 
         // A file that is admitted later has records only in the new half.
         let files: Vec<_> = holds.files.lock().registered.values().cloned().collect();
@@ -146,10 +153,10 @@ impl LogDir {
         if !mutant(Mutant::HeldReleasedEarly) {
             files.iter().try_for_each(|file| file.write_out()).map_err(fault)?;
         }
-        holds.ring.lock().as_mut().map_or(Ok(()), Ring::release).map_err(fault)?;
+        holds.for_lanes(Lane::release).collect::<io::Result<()>>().map_err(fault)?;
 
         let (ended, open): (Vec<_>, _) =
-            files.into_iter().partition(|file| file.has_ended(generation));
+            files.into_iter().partition(|file| file.has_ended(&generations));
         if !ended.is_empty() {
             let is_ended =
                 |file: &Arc<HeldFile>| ended.iter().any(|other| Arc::ptr_eq(file, other));
@@ -213,7 +220,7 @@ impl LogDir {
 
         self.check()?;
         self.drain_ring()?;
-        *self.holds.ring.lock() = None;
+        self.holds.lanes.iter().for_each(|slot| *slot.0.lock() = None);
         *upkeep = next;
 
         self.holds.has_ring.store(false, Ordering::Release);
