@@ -23,6 +23,7 @@ const HALF_BYTES: usize = 4096;
 const LANE_BYTES: usize = 4096 + 2 * HALF_BYTES;
 const RING: &str = "/data/vltava-held-appends";
 type Batches = Vec<Vec<(Offset, Vec<u8>)>>;
+type Harm<'a> = &'a dyn Fn(&mut Vec<u8>);
 
 fn open_all(dir: &Arc<LogDir>, recovery: Recovery) -> Vec<Log> {
     let open = |partition| {
@@ -115,7 +116,7 @@ fn the_sample_of_format_15_is_written_and_replayed() {
 
 #[test]
 fn a_corrupt_or_missing_lane_stops_the_start_after_a_kill() {
-    let start_after = |harm: &dyn Fn(&mut Vec<u8>)| {
+    let start_after = |harm: Harm<'_>| {
         let fs = sim(1);
         fs.set_cache_id(1);
         let _logs = holding(&fs);
@@ -132,7 +133,7 @@ fn a_corrupt_or_missing_lane_stops_the_start_after_a_kill() {
     start_after(&|_| ()).unwrap();
 
     for start in (0..LANES).map(|lane| lane * LANE_BYTES) {
-        let harms: [&dyn Fn(&mut Vec<u8>); 5] = [
+        let harms: [Harm<'_>; 5] = [
             &|ring| ring.truncate(start),
             &|ring| ring[start..][..LANE_BYTES].fill(0),
             &|ring| ring[start + 32..][..16].fill(0),
