@@ -37,7 +37,7 @@ def optimize(compile_with: Compile, triple: str, work: Path) -> Path:
     call(merger, "merge", "-o", merged, *raw.glob("*.profraw"))
 
     binary = compile_with(with_flags(f"-Cprofile-use={merged}"))
-    check_guided(binary.with_name("deps"))
+    check_guided(binary.with_name("build"))
     return binary
 
 
@@ -67,10 +67,15 @@ def find_merger(work: Path) -> Path:
     return work / "llvm/bin/llvm-profdata"
 
 
-def check_guided(libraries: Path) -> None:
+def check_guided(build_directory: Path) -> None:
     """The compiler silently ignores counts of other symbols. Where it has used some, they are in the bitcode."""
     for crate in GUIDED:
-        newest = max(libraries.glob(f"libvltava_{crate}-*.rlib"), key=lambda library: library.stat().st_mtime)
+        libraries = list(build_directory.glob(f"vltava-{crate}/*/out/libvltava_{crate}-*.rlib"))
+        if not libraries:
+            raise RuntimeError(f"{build_directory} has no library of vltava-{crate}: this cargo lays out its build directory "
+                               "differently. Use the toolchain of rust-toolchain.toml, or leave out --pgo")
+
+        newest = max(libraries, key=lambda library: library.stat().st_mtime)
         if b"function_entry_count" not in newest.read_bytes():
             raise RuntimeError(f"the counts of the training did not apply to {newest}: both builds must give cargo the "
                                "same profile and features. Leave out --pgo for a build without them")
