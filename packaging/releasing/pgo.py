@@ -23,8 +23,8 @@ BRIEFLY = ["--runs=1", "--seconds=2", "--touch-gb=0"]
 GUIDED = ["core", "transport", "broker"]
 
 
-def optimize(compile_with: Compile, triple: str, work: Path) -> Path:
-    merger = find_merger(work)
+def optimize(compile_with: Compile, triple: str) -> Path:
+    merger = find_merger()
     # They are part of the flags: with paths that stay the same, a second attempt need not compile everything again.
     raw = target().resolve() / "pgo/counts"
     merged = raw.with_name("vltava.profdata")
@@ -55,16 +55,13 @@ def host_tools(triple: str) -> dict[str, str]:
             "OPENSSL_NO_VENDOR": "1"}
 
 
-def find_merger(work: Path) -> Path:
-    """The format of the counts changes with LLVM's version."""
-    of_rustup = Path(call("rustc", "--print=target-libdir")).with_name("bin") / "llvm-profdata"
-    if of_rustup.exists():
-        return of_rustup
-
-    packages.need("micromamba")
-    version = call("rustc", "-vV").rpartition("LLVM version: ")[2]
-    packages.fetch("micromamba", "micromamba", "create", "-y", "-q", "-p", work / "llvm", "-c", "conda-forge", f"llvm-tools={version}")
-    return work / "llvm/bin/llvm-profdata"
+def find_merger() -> Path:
+    """The format of the counts changes with LLVM's version, so the tool must be the toolchain's own."""
+    merger = Path(call("rustc", "--print=target-libdir")).with_name("bin") / "llvm-profdata"
+    if not merger.exists():
+        packages.need("rustup")
+        packages.fetch("rustup component add llvm-tools", "rustup", "component", "add", "llvm-tools")
+    return merger
 
 
 def check_guided(build_directory: Path) -> None:
