@@ -3,9 +3,9 @@ import statistics
 from dataclasses import dataclass
 
 from workloads.brokers import KAFKA
-from workloads.measure import is_compiler_quiet
 from workloads.report import OURS
 from workloads.series import describe_ratios
+from workloads.warmth import COLD_NOTE, find_quiet_runs, is_warm
 
 from .rows import Row
 from .server import Cost
@@ -19,14 +19,11 @@ class Result:
     #: The brokers whose warm-up did not reach a steady cost.
     unsteady: set[str]
 
-    def find_quiet_runs(self, name: str) -> list[int]:
-        return [run for run, cost in enumerate(self.costs[name]) if is_compiler_quiet([cost])]
-
     def is_valid(self, name: str) -> bool:
-        return name not in self.unsteady and 2 * len(self.find_quiet_runs(name)) > len(self.costs[name])
+        return name not in self.unsteady and is_warm(self.costs[name])
 
     def choose_runs(self, name: str) -> list[int]:
-        return self.find_quiet_runs(name) if self.is_valid(name) else list(range(len(self.costs[name])))
+        return find_quiet_runs(self.costs[name]) if self.is_valid(name) else list(range(len(self.costs[name])))
 
     def compare(self, name: str) -> list[float]:
         """Our cost over that broker's, run by run."""
@@ -41,7 +38,7 @@ class Result:
             cells += figures if self.is_valid(name) else [f"[{figure}]" for figure in figures]
 
         if KAFKA in self.costs:
-            cells.append(f"{len(self.find_quiet_runs(KAFKA))} of {len(self.costs[KAFKA])}")
+            cells.append(f"{len(find_quiet_runs(self.costs[KAFKA]))} of {len(self.costs[KAFKA])}")
         return cells
 
 
@@ -58,5 +55,5 @@ def format_table(results: list[Result]) -> str:
     rows = [head, ["---"] * 2 + ["--:"] * (len(head) - 2), *(result.describe() for result in ordered)]
     lines = [f"| {' | '.join(cells)} |" for cells in rows]
     if not all(result.is_valid(names[-1]) for result in results):
-        lines += ["", "Figures in brackets do not count: Kafka was not warm, so they flatter Vltava."]
+        lines += ["", COLD_NOTE]
     return "\n".join(lines)

@@ -12,7 +12,8 @@ from pathlib import Path
 
 from workloads import series
 from workloads.brokers import KAFKA
-from workloads.measure import WARM_UP_SECONDS, is_steady, touch_memory
+from workloads.measure import WARM_UP_SECONDS, touch_memory
+from workloads.warmth import is_steady
 
 from .report import Result, format_table
 from .rows import ROWS, Nodes, Row

@@ -2,11 +2,10 @@
 import argparse
 import mmap
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Protocol
 
 from harness.node import binary, resident_mib
 
@@ -15,6 +14,7 @@ from .brokers import KAFKA, Broker
 from .generator import Generator, Window
 from .report import FLOOR, OURS, Results
 from .rows import DEFAULTS, KEYED, LOADS, LONG, ROWS, Row, Setup
+from .warmth import choose_runs, is_steady
 
 PARTS = {"workloads", "load", "long"}
 WARM_UP_SECONDS = 5
@@ -42,27 +42,6 @@ def check_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -
             parser.error(f"--also {given}: expected a new name, '=' and the path of a binary")
     if args.seconds < 1 or args.long_minutes < 1 or args.producers < 1:
         parser.error("--seconds, --producers and --long-minutes must be at least 1")
-
-
-class Usage(Protocol):
-    @property
-    def cpu(self) -> float: ...
-
-    @property
-    def compiling(self) -> float: ...
-
-
-def is_compiler_quiet(windows: Sequence[Usage]) -> bool:
-    return sum(w.compiling for w in windows) < 0.15 * sum(w.cpu for w in windows)
-
-
-def is_steady(windows: Sequence[Usage]) -> bool:
-    """Whether a JVM has all but stopped compiling, and its CPU has stopped falling."""
-    if len(windows) < 4:
-        return False
-    before, last = windows[-4:-2], windows[-2:]
-    falls = sum(w.cpu for w in last) < 0.97 * sum(w.cpu for w in before)
-    return not falls and is_compiler_quiet(last)
 
 
 def touch_memory(gigabytes: float) -> None:
@@ -123,7 +102,7 @@ class Bench:
             print(f"  {row.name} at {row.rate}/s: {name}: CPU", *(f"{w.cpu:.1f}" for w in found), "%", end="")
             print("" if name == FLOOR else f", p99 {' '.join(f'{w.p99:.1f}' for w in found)} ms, "
                   f"{found[-1].requests:.0f} requests and {found[-1].fetches:.0f} fetches a second", flush=True)
-        return {name: report.median(found) for name, found in windows.items()}
+        return {name: report.median([found[run] for run in choose_runs(found)]) for name, found in windows.items()}
 
     def load(self, all_brokers: list[Broker]) -> str:
         with self.warmed(all_brokers, replace(KEYED, name="load")):

@@ -10,6 +10,7 @@ from harness.node import CACHE
 from .brokers import KAFKA
 from .generator import Window
 from .rows import Row
+from .warmth import COLD_NOTE, is_compiler_quiet
 
 OURS, FLOOR = "vltava", "floor"
 MATPLOTLIB = "matplotlib==3.11.2"
@@ -30,6 +31,10 @@ def _cost(row: Row, window: Window) -> float:
     return window.cpu if row.rate else window.cpu * 1e7 / window.bytes
 
 
+def _is_cold(results: Results) -> bool:
+    return KAFKA in results and not is_compiler_quiet([results[KAFKA]])
+
+
 def _line(*cells: str) -> str:
     return f"| {' | '.join(cells)} |"
 
@@ -43,9 +48,16 @@ def table(results: list[tuple[Row, Results]]) -> str:
         cpu = [f"{_cost(row, by[n]):.1f}" + ("" if is_sustained(by[n], row.rate) else ", saturated") for n in names]
         cpu.append(f"{_cost(row, by[FLOOR]):.1f}" if FLOOR in by else "")
         ratio = f"{_cost(row, by[KAFKA]) / _cost(row, by[OURS]):.1f}" if {KAFKA, OURS} <= set(by) else ""
-        lines.append(_line(row.title, *cpu, ratio, f"{row.goal:g}" if row.goal else "",
-                           *(f"{by[n].p50:.1f}, {by[n].p99:.1f}" for n in names)))
-    return "\n".join([*lines, "", "CPU: percent of a core. Latency: milliseconds, end to end."])
+        latencies = [f"{by[n].p50:.1f}, {by[n].p99:.1f}" for n in names]
+        if _is_cold(by):
+            column = names.index(KAFKA)
+            cpu[column], latencies[column], ratio = f"[{cpu[column]}]", f"[{latencies[column]}]", ratio and f"[{ratio}]"
+        lines.append(_line(row.title, *cpu, ratio, f"{row.goal:g}" if row.goal else "", *latencies))
+
+    lines += ["", "CPU: percent of a core. Latency: milliseconds, end to end."]
+    if any(_is_cold(by) for _, by in results):
+        lines.append(COLD_NOTE)
+    return "\n".join(lines)
 
 
 def plot(results: list[tuple[Row, Results]], path: Path) -> None:
