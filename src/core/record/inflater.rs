@@ -20,6 +20,8 @@ const STEP_BYTES: usize = 64 * 1024;
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// Windows up to this size (2^23) are inflated piece by piece; it covers zstd's levels up to 19.
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+/// The default limit of zstd's streaming decoder, which the Java client uses.
+const ZSTD_CLIENT_WINDOW_BYTES_MAX: u64 = 1 << 27;
 /// A zstd context that saw a window above this is not kept: it would hold that memory for good.
 const ZSTD_KEPT_WINDOW_BYTES: u64 = 2 << 20;
 /// Snappy turns at most three bytes into 64 (a copy with a two-byte offset).
@@ -79,6 +81,8 @@ pub(super) struct Inflater<'a, 's> {
     end: usize,
     /// Bytes that may still come out.
     room: usize,
+    /// Why the Java client cannot read the input, if a header has shown that.
+    flaw: Option<InflateError>,
 }
 
 fn corrupt(codec: Codec, what: &'static str) -> InflateError {
@@ -93,24 +97,40 @@ impl<'a, 's> Inflater<'a, 's> {
         limit: usize,
         scratch: &'s mut Scratch,
     ) -> Result<Self, InflateError> {
+        let mut flaw = None;
         let source = match codec {
             Codec::None => Source::Stored(bytes),
             Codec::Gzip => Source::Gzip(GzipStream::open(bytes, scratch.gzip.take())),
             Codec::Snappy
                 if bytes.starts_with(SNAPPY_HEADER.first_chunk::<8>().unwrap_or(&[0; 8])) =>
             {
-                let rest = bytes.get(SNAPPY_HEADER.len()..);
-                Source::SnappyFramed(rest.ok_or_else(|| corrupt(codec, "truncated header"))?)
+                Source::SnappyFramed(skip_snappy_header(bytes, &mut flaw)?)
             }
             Codec::Snappy => Source::SnappyRaw(bytes),
             Codec::Lz4 => Source::Lz4(lz4::Frame::open(bytes)?),
-            Codec::Zstd => Self::open_zstd(bytes, scratch)?,
+            Codec::Zstd => Self::open_zstd(bytes, scratch, &mut flaw)?,
         };
-        Ok(Self { source, scratch, at: 0, end: 0, room: limit })
+        Ok(Self { source, scratch, at: 0, end: 0, room: limit, flaw })
     }
 
-    fn open_zstd(bytes: &'a [u8], scratch: &mut Scratch) -> Result<Source<'a>, InflateError> {
+    /// After the last byte: fails if the Java client cannot read the input, although we can. Only
+    /// new batches are checked, because the logs of earlier versions may have such batches.
+    pub(super) fn check_framing(mut self) -> Result<(), InflateError> {
+        match &self.source {
+            Source::Lz4(frame) => frame.check_end(),
+            _ => self.flaw.take().map_or(Ok(()), Err),
+        }
+    }
+
+    fn open_zstd(
+        bytes: &'a [u8],
+        scratch: &mut Scratch,
+        flaw: &mut Option<InflateError>,
+    ) -> Result<Source<'a>, InflateError> {
         let window = zstd_window_bytes(bytes);
+        if window > ZSTD_CLIENT_WINDOW_BYTES_MAX {
+            *flaw = Some(corrupt(Codec::Zstd, "the window is larger than 128 MiB"));
+        }
         if window > 1 << ZSTD_WINDOW_LOG_MAX {
             return Ok(Source::ZstdWhole(bytes));
         }
@@ -173,7 +193,7 @@ impl<'a, 's> Inflater<'a, 's> {
                 self.source = Source::Ended;
                 Ok(n)
             }
-            Source::SnappyFramed(rest) => snappy_chunk(rest, out, self.room),
+            Source::SnappyFramed(rest) => snappy_chunk(rest, out, self.room, &mut self.flaw),
             Source::Lz4(frame) => frame.block(out, self.room),
             Source::Zstd(stream) => stream.step(window(out, step)),
             Source::ZstdWhole(bytes) => {
@@ -222,13 +242,33 @@ fn snappy_block(bytes: &[u8], out: &mut Vec<u8>, room: usize) -> Result<usize, I
     snap::raw::Decoder::new().decompress(bytes, window(out, len)).map_err(bad)
 }
 
+/// What follows a header of snappy-java's framing: its magic, its version, and the oldest compatible
+/// version.
+fn skip_snappy_header<'a>(
+    bytes: &'a [u8],
+    flaw: &mut Option<InflateError>,
+) -> Result<&'a [u8], InflateError> {
+    let (&[.., a, b, c, d, _, _, _, _], rest) = bytes
+        .split_first_chunk::<{ SNAPPY_HEADER.len() }>()
+        .ok_or_else(|| corrupt(Codec::Snappy, "truncated header"))?;
+    if i32::from_be_bytes([a, b, c, d]) < 1 {
+        *flaw = Some(corrupt(Codec::Snappy, "the header's version is below 1"));
+    }
+    Ok(rest)
+}
+
 /// The next chunk of snappy-java's framing that is not empty; 0 at the end.
-fn snappy_chunk(rest: &mut &[u8], out: &mut Vec<u8>, room: usize) -> Result<usize, InflateError> {
+fn snappy_chunk(
+    rest: &mut &[u8],
+    out: &mut Vec<u8>,
+    room: usize,
+    flaw: &mut Option<InflateError>,
+) -> Result<usize, InflateError> {
     let short = || corrupt(Codec::Snappy, "truncated chunk");
     while !rest.is_empty() {
         // A stream appended to another brings its own header, where a length would stand.
         if rest.starts_with(SNAPPY_HEADER.first_chunk::<8>().unwrap_or(&[0; 8])) {
-            *rest = rest.get(SNAPPY_HEADER.len()..).ok_or_else(short)?;
+            *rest = skip_snappy_header(rest, flaw)?;
             continue;
         }
         let (len, tail) = rest.split_first_chunk::<4>().ok_or_else(short)?;

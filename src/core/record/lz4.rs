@@ -10,6 +10,7 @@ const VERSION: u8 = 0x40;
 const INDEPENDENT: u8 = 0x20;
 const BLOCK_CHECKSUM: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
+const CONTENT_CHECKSUM: u8 = 0x04;
 const RESERVED_OR_DICTIONARY: u8 = 0x03;
 const STORED: u32 = 0x8000_0000;
 /// One byte of a block stands for at most this many (a run of length bytes of 255).
@@ -21,6 +22,7 @@ pub(super) struct Frame<'a> {
     rest: &'a [u8],
     block_bytes_max: usize,
     block_checksum: bool,
+    content_checksum: bool,
     ended: bool,
 }
 
@@ -75,7 +77,19 @@ impl<'a> Frame<'a> {
             return Err(corrupt("header checksum mismatch"));
         }
         let block_checksum = flags & BLOCK_CHECKSUM != 0;
-        Ok(Self { rest, block_bytes_max, block_checksum, ended: false })
+        let content_checksum = flags & CONTENT_CHECKSUM != 0;
+        Ok(Self { rest, block_bytes_max, block_checksum, content_checksum, ended: false })
+    }
+
+    /// After [`Frame::block`] has returned 0: whether the frame ends there, and is complete.
+    pub(super) fn check_end(&self) -> Result<(), InflateError> {
+        if !self.ended {
+            Err(corrupt("a compressed block is empty"))
+        } else if self.content_checksum && self.rest.len() < size_of::<u32>() {
+            Err(corrupt("truncated content checksum"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Puts the next block at the start of `out`, which grows as needed, and says how many bytes
@@ -85,7 +99,8 @@ impl<'a> Frame<'a> {
             return Ok(0);
         }
         let word = take_u32(&mut self.rest)?;
-        if word == 0 {
+        // The Java client also takes an empty stored block for the end mark.
+        if word & !STORED == 0 {
             self.ended = true;
             return Ok(0);
         }

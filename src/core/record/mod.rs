@@ -13,6 +13,8 @@ pub mod builder;
 pub mod compress;
 pub mod control;
 pub mod digest;
+#[cfg(test)]
+mod framing_test;
 mod inflater;
 mod lz4;
 pub mod records;

@@ -92,6 +92,10 @@ impl<'a, 's> StreamFeed<'a, 's> {
         Self { inflater, taken: 0 }
     }
 
+    pub(super) fn into_inflater(self) -> Inflater<'a, 's> {
+        self.inflater
+    }
+
     /// Takes a record of which not all is inflated yet.
     #[inline(never)]
     fn straddling_record(&mut self) -> Result<Shape, RecordError> {

@@ -91,7 +91,9 @@ pub fn validate(
     }
     if how.is_none() {
         let inflater = Inflater::open(codec, bytes, rules.inflated_bytes_max, scratch)?;
-        walk.run(&mut StreamFeed::new(inflater))?;
+        let mut feed = StreamFeed::new(inflater);
+        walk.run(&mut feed)?;
+        feed.into_inflater().check_framing()?;
         if walk.in_order {
             return Ok(restamped(records, header, rules, context, walk.max_timestamp));
         }
