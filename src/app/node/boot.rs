@@ -299,7 +299,7 @@ pub(super) async fn begin(
     let log_dirs: Vec<_> = log_dirs.cloned().collect();
     let stall_timeout = Duration::from_millis(config.replica.dir_stall_timeout_ms as u64);
     log_dirs.iter().try_for_each(|dir| dir.start_monitor(stall_timeout))?;
-    if let [(_, _, dir, _)] = &dirs.logs[..] {
+    if let Some((_, _, dir, _)) = dirs.logs.first() {
         holding::start(config, dir, entropy)?;
     }
     let voters = voters(config, &**fs)?;

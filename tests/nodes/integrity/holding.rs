@@ -129,6 +129,12 @@ fn the_lanes_of_a_large_host_are_replayed_on_a_small_one() {
 }
 
 #[test]
+fn a_broker_with_two_log_directories_says_why_it_holds_nothing() {
+    let cluster = Cluster::of(1, "log.dirs=DIR/a,DIR/b\n");
+    cluster.node(1).await_log("It needs a single entry in log.dirs");
+}
+
+#[test]
 fn a_file_size_limit_below_the_ring_ends_no_process() {
     let Some((mut cluster, disk)) = start() else { return };
     let node = cluster.node_mut(1);
