@@ -8,12 +8,13 @@ use lz4_flex::frame::{FrameEncoder, FrameInfo};
 use super::{
     BatchBuilder, Codec, Compression, ProduceContext, Rules, Scratch,
     batch::{self, BATCH_BODY_AT},
-    compress::SNAPPY_HEADER,
     inflate, validate,
 };
 use crate::base::ErrorCode;
 
 const NOW: i64 = 1_700_000_000_000;
+const SNAPPY_VERSION_0: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\0\0\0\0\x01";
+const EMPTY_BLOCK: [u8; 5] = [1, 0, 0, 0, 0];
 const END_MARK: [u8; 4] = [0; 4];
 
 fn batch_of(codec: Codec) -> Bytes {
@@ -50,11 +51,21 @@ fn lz4_ending_with(end: &[u8]) -> Vec<u8> {
     [payload_of(Codec::Lz4).strip_suffix(&END_MARK).unwrap(), end].concat()
 }
 
+/// One block: literals, a match for the end of the last value, and one literal.
+fn lz4_without_final_literals() -> Vec<u8> {
+    let records = payload_of(Codec::None);
+    let (literals, last) = (&records[..records.len() - 11], records[records.len() - 1]);
+    let block = [&[0xf6, literals.len() as u8 - 15], literals, &[1, 0, 0x10, last]].concat();
+    [&payload_of(Codec::Lz4)[..7], &(block.len() as u32).to_le_bytes(), &block, &END_MARK].concat()
+}
+
 /// One raw block.
-fn zstd_with_window(log: u8) -> Vec<u8> {
+fn zstd_with_window(log: u8, has_content_size: bool) -> Vec<u8> {
     let records = payload_of(Codec::None);
     let block = ((records.len() as u32) << 3 | 1).to_le_bytes();
-    [&[0x28, 0xb5, 0x2f, 0xfd, 0, (log - 10) << 3], &block[..3], &records[..]].concat()
+    let size = (records.len() as u32).to_le_bytes();
+    let (flags, size) = if has_content_size { (0x80, &size[..]) } else { (0, &[][..]) };
+    [&[0x28, 0xb5, 0x2f, 0xfd, flags, (log - 10) << 3], size, &block[..3], &records[..]].concat()
 }
 
 #[test]
@@ -73,17 +84,15 @@ fn a_payload_that_is_truncated_anywhere_is_rejected() {
 
 #[test]
 fn framing_that_java_cannot_read_is_rejected_but_stays_readable_in_a_log() {
-    let mut version_0 = SNAPPY_HEADER;
-    version_0[11] = 0;
     let snappy = payload_of(Codec::Snappy);
     let lz4 = lz4_with_checksums();
 
     for (name, codec, payload) in [
         ("no content checksum", Codec::Lz4, lz4[..lz4.len() - 4].to_vec()),
-        ("an empty block, and no end mark", Codec::Lz4, lz4_ending_with(&[1, 0, 0, 0, 0])),
-        ("version 0", Codec::Snappy, [&version_0, &snappy[version_0.len()..]].concat()),
-        ("a second header of version 0", Codec::Snappy, [&snappy[..], &version_0].concat()),
-        ("a window of 256 MiB", Codec::Zstd, zstd_with_window(28)),
+        ("an empty block, and no end mark", Codec::Lz4, lz4_ending_with(&EMPTY_BLOCK)),
+        ("no final literals", Codec::Lz4, lz4_without_final_literals()),
+        ("a second header of version 0", Codec::Snappy, [&snappy[..], &SNAPPY_VERSION_0].concat()),
+        ("a window of 256 MiB", Codec::Zstd, zstd_with_window(28, false)),
     ] {
         assert_eq!(produce(codec, &payload), Err(ErrorCode::InvalidRecord), "{name}");
 
@@ -97,5 +106,13 @@ fn framing_that_java_cannot_read_is_rejected_but_stays_readable_in_a_log() {
 fn unusual_framing_that_java_reads_is_accepted() {
     assert_eq!(produce(Codec::Lz4, &lz4_ending_with(&[0, 0, 0, 0x80])), Ok(()));
     assert_eq!(produce(Codec::Lz4, &lz4_ending_with(&[0, 0, 0, 0, 1, 2, 3])), Ok(()));
-    assert_eq!(produce(Codec::Zstd, &zstd_with_window(27)), Ok(()));
+    assert_eq!(
+        produce(Codec::Lz4, &lz4_ending_with(&[&EMPTY_BLOCK[..], &END_MARK].concat())),
+        Ok(())
+    );
+    assert_eq!(produce(Codec::Zstd, &zstd_with_window(27, false)), Ok(()));
+    assert_eq!(produce(Codec::Zstd, &zstd_with_window(28, true)), Ok(()));
+
+    let snappy = [&SNAPPY_VERSION_0, &payload_of(Codec::Snappy)[SNAPPY_VERSION_0.len()..]].concat();
+    assert_eq!(produce(Codec::Snappy, &snappy), Ok(()));
 }

@@ -22,6 +22,8 @@ const KEPT_BYTES_MAX: usize = 1 << 20;
 const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 /// The default limit of zstd's streaming decoder, which the Java client uses.
 const ZSTD_CLIENT_WINDOW_BYTES_MAX: u64 = 1 << 27;
+/// The Java client's buffer. A frame that declares no more content than this needs no window.
+const ZSTD_CLIENT_BUFFER_BYTES: u64 = 16 << 10;
 /// A zstd context that saw a window above this is not kept: it would hold that memory for good.
 const ZSTD_KEPT_WINDOW_BYTES: u64 = 2 << 20;
 /// Snappy turns at most three bytes into 64 (a copy with a two-byte offset).
@@ -104,7 +106,8 @@ impl<'a, 's> Inflater<'a, 's> {
             Codec::Snappy
                 if bytes.starts_with(SNAPPY_HEADER.first_chunk::<8>().unwrap_or(&[0; 8])) =>
             {
-                Source::SnappyFramed(skip_snappy_header(bytes, &mut flaw)?)
+                let rest = bytes.get(SNAPPY_HEADER.len()..);
+                Source::SnappyFramed(rest.ok_or_else(|| corrupt(codec, "truncated header"))?)
             }
             Codec::Snappy => Source::SnappyRaw(bytes),
             Codec::Lz4 => Source::Lz4(lz4::Frame::open(bytes)?),
@@ -116,8 +119,8 @@ impl<'a, 's> Inflater<'a, 's> {
     /// After the last byte: fails if the Java client cannot read the input, although we can. Only
     /// new batches are checked, because the logs of earlier versions may have such batches.
     pub(super) fn check_framing(mut self) -> Result<(), InflateError> {
-        match &self.source {
-            Source::Lz4(frame) => frame.check_end(),
+        match &mut self.source {
+            Source::Lz4(frame) => frame.finish(&mut self.scratch.out),
             _ => self.flaw.take().map_or(Ok(()), Err),
         }
     }
@@ -128,7 +131,12 @@ impl<'a, 's> Inflater<'a, 's> {
         flaw: &mut Option<InflateError>,
     ) -> Result<Source<'a>, InflateError> {
         let window = zstd_window_bytes(bytes);
-        if window > ZSTD_CLIENT_WINDOW_BYTES_MAX {
+        if window > ZSTD_CLIENT_WINDOW_BYTES_MAX
+            && !matches!(
+                zstd_safe::get_frame_content_size(bytes),
+                Ok(Some(..=ZSTD_CLIENT_BUFFER_BYTES))
+            )
+        {
             *flaw = Some(corrupt(Codec::Zstd, "the window is larger than 128 MiB"));
         }
         if window > 1 << ZSTD_WINDOW_LOG_MAX {
@@ -242,8 +250,8 @@ fn snappy_block(bytes: &[u8], out: &mut Vec<u8>, room: usize) -> Result<usize, I
     snap::raw::Decoder::new().decompress(bytes, window(out, len)).map_err(bad)
 }
 
-/// What follows a header of snappy-java's framing: its magic, its version, and the oldest compatible
-/// version.
+/// What follows a further header of snappy-java's framing: its magic, its version, and the oldest
+/// compatible version. The Java client does not check the version of the first header.
 fn skip_snappy_header<'a>(
     bytes: &'a [u8],
     flaw: &mut Option<InflateError>,

@@ -23,6 +23,8 @@ pub(super) struct Frame<'a> {
     block_bytes_max: usize,
     block_checksum: bool,
     content_checksum: bool,
+    /// One that only `lz4_flex` decompresses.
+    has_irregular_block: bool,
     ended: bool,
 }
 
@@ -78,13 +80,27 @@ impl<'a> Frame<'a> {
         }
         let block_checksum = flags & BLOCK_CHECKSUM != 0;
         let content_checksum = flags & CONTENT_CHECKSUM != 0;
-        Ok(Self { rest, block_bytes_max, block_checksum, content_checksum, ended: false })
+        Ok(Self {
+            rest,
+            block_bytes_max,
+            block_checksum,
+            content_checksum,
+            has_irregular_block: false,
+            ended: false,
+        })
     }
 
-    /// After [`Frame::block`] has returned 0: whether the frame ends there, and is complete.
-    pub(super) fn check_end(&self) -> Result<(), InflateError> {
-        if !self.ended {
-            Err(corrupt("a compressed block is empty"))
+    /// After [`Frame::block`] has returned 0: whether the frame is complete, has no more content, and
+    /// suits the C library, which the clients use.
+    pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), InflateError> {
+        while !self.ended {
+            if self.block(out, self.block_bytes_max)? > 0 {
+                return Err(corrupt("content follows an empty block"));
+            }
+        }
+
+        if self.has_irregular_block {
+            Err(corrupt("a block does not end with five literals"))
         } else if self.content_checksum && self.rest.len() < size_of::<u32>() {
             Err(corrupt("truncated content checksum"))
         } else {
@@ -125,7 +141,10 @@ impl<'a> Frame<'a> {
             return Ok(n);
         }
         match lz4_flex::block::decompress_into(block, out) {
-            Ok(n) => Ok(n),
+            Ok(n) => {
+                self.has_irregular_block = true;
+                Ok(n)
+            }
             Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if room < most => {
                 Err(InflateError::TooLarge)
             }
