@@ -13,6 +13,7 @@ use super::{
 use crate::{
     base::{ErrorCode, Now, blocking, wake},
     metadata::backup::Backups,
+    record::BatchHeader,
     replica::{
         partition::{Receipt, Refusal, lead::Producer},
         produce::{Produced, Validation, Verdict},
@@ -35,6 +36,8 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// What the next batch waits for.
 pub(super) enum Pause {
     Turn,
+    /// A turn for so many bytes.
+    LongTurn(usize),
     Congestion(Arc<Slot>),
     Validation(Box<Validation>),
 }
@@ -49,6 +52,8 @@ pub(super) struct Appends {
     partitions: Vec<PartitionProduceResponse>,
     /// Of the next batch.
     verdict: Option<Verdict>,
+    /// Whether the next batch has had its long turn. It gets one, however often it pauses.
+    is_announced: bool,
     waits: Vec<Wait>,
 }
 
@@ -77,6 +82,7 @@ impl Appends {
             admitted,
             partitions: Vec::new(),
             verdict: None,
+            is_announced: false,
             waits: Vec::new(),
         }
     }
@@ -105,6 +111,10 @@ impl Appends {
         loop {
             match pause {
                 Pause::Turn => turn::renew().await,
+                Pause::LongTurn(bytes) => {
+                    turn::announce(bytes).await;
+                    self.is_announced = true;
+                }
                 Pause::Congestion(slot) => turn::wait_while(|| slot.is_congested()).await,
                 Pause::Validation(validation) => {
                     let timed = move || {
@@ -146,6 +156,10 @@ impl Appends {
             }
 
             let records = data.records.bytes().unwrap_or(&empty);
+            if self.must_announce(records) {
+                return Err(Pause::LongTurn(records.len()));
+            }
+
             let done = caller.pipeline.in_order((named, data.index), records, || {
                 let slot =
                     may.and_then(|()| broker.replicas.find(named, data.index, &broker.image))?;
@@ -158,6 +172,7 @@ impl Appends {
 
             self.partitions.push(answer(data.index, done));
             self.verdict = None;
+            self.is_announced = false;
             run.has_advanced = true;
         }
 
@@ -167,6 +182,14 @@ impl Appends {
             partition_responses: take(&mut self.partitions),
         });
         Ok(())
+    }
+
+    /// A large compressed batch is validated on the pool first, and is appended in a later turn.
+    fn must_announce(&self, records: &Bytes) -> bool {
+        let is_plain = || BatchHeader::read(records).is_ok_and(|header| header.codec() == 0);
+        !self.is_announced
+            && turn::must_announce(records.len())
+            && (self.verdict.is_some() || is_plain())
     }
 
     fn append(

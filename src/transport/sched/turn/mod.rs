@@ -7,6 +7,9 @@
 //! So each task measures how long it waited for its turn. While turns begin late, tasks wait in
 //! the fair queue of the `gate` instead of the runtime's. The runtime's queue then stays short,
 //! which also serves the tasks that are no connections: fetchers, timers and metadata updates.
+//!
+//! A task's place in that queue depends on its past turns. Those mislead if it has read a request
+//! in many brief turns and handles it in a long one, so such a step must [`announce`] its size.
 
 mod gate;
 mod profile;
@@ -29,6 +32,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(16);
 thread_local! {
     /// The end of the turn on this thread.
     static DEADLINE: Cell<Option<u64>> = const { Cell::new(None) };
+    /// The cost that this turn has announced for the next one of its task.
+    static ANNOUNCED: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Nanoseconds since the first call; never 0.
@@ -52,6 +57,23 @@ pub(super) fn overrun() -> u64 {
 /// Waits for the next turn, if this one is over.
 pub async fn renew() {
     if is_over() {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Whether a step that moves so many bytes at once would delay other connections.
+#[must_use]
+pub fn must_announce(bytes: usize) -> bool {
+    bytes as u64 > gate::TURN_MIN && is_contended() && DEADLINE.get().is_some()
+}
+
+/// Waits for a turn in which to move so many bytes, at about a nanosecond each.
+pub async fn announce(bytes: usize) {
+    if DEADLINE.get().is_some() {
+        ANNOUNCED.set(bytes as u64);
+    }
+    // The connection may poll this again within the turn, whose end takes the announcement.
+    while ANNOUNCED.get() != 0 {
         tokio::task::yield_now().await;
     }
 }

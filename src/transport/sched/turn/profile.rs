@@ -4,6 +4,8 @@
 //! a millisecond in each second. So a principal's connections queue in three groups with equal
 //! shares: new ones, those with short requests, and those with long ones.
 
+use std::mem::take;
+
 use super::gate::TURN_MIN;
 use crate::sched::fair::Owner;
 
@@ -26,6 +28,8 @@ const EXCESS_MAX: u64 = 2 * LONG_FROM;
 pub(super) struct Profile {
     unknown_turns: u8,
     last_cost: u64,
+    /// The part of `last_cost` that pays for the next turn in advance.
+    announced: u64,
     /// Follows a rise of the cost at once, and a fall slowly.
     estimate: u64,
     /// The cost of its recent requests beyond [`SHORT_REQUEST`] each.
@@ -37,6 +41,7 @@ impl Profile {
         Self {
             unknown_turns: UNKNOWN_TURNS,
             last_cost: FIRST_COST,
+            announced: 0,
             estimate: FIRST_COST,
             excess: FIRST_EXCESS,
         }
@@ -45,11 +50,18 @@ impl Profile {
     pub(super) fn on_turn(&mut self, cost: u64, requests: u32) {
         self.unknown_turns = self.unknown_turns.saturating_sub(1);
         // A coarse clock, as in gVisor, often reads 0, and the queue's clock would stand still.
-        self.last_cost = cost.max(1000);
+        self.last_cost = cost.saturating_sub(take(&mut self.announced)).max(1000);
         self.estimate = cost.max(self.estimate / 4 * 3);
 
         let allowed = u64::from(requests) * SHORT_REQUEST;
         self.excess = (self.excess + cost).saturating_sub(allowed).min(EXCESS_MAX);
+    }
+
+    /// After [`Profile::on_turn`]: the next turn will cost at least this.
+    pub(super) fn announce(&mut self, cost: u64) {
+        self.announced = cost;
+        self.last_cost += cost;
+        self.estimate = self.estimate.max(cost);
     }
 
     /// The expected length of its next turn.
@@ -94,6 +106,40 @@ mod tests {
             profile.on_turn(cost, 1);
             assert!(!profile.is_brief());
         }
+    }
+
+    #[test]
+    fn a_small_request_goes_before_100_announced_appends_of_connections_with_brief_turns() {
+        let with_turns_of = |cost| {
+            let mut profile = Profile::new();
+            (0..UNKNOWN_TURNS).for_each(|_| profile.on_turn(cost, 0));
+            profile
+        };
+        let count_ahead = |announced| {
+            let mut queue = FairQueue::new();
+            for flow in 0..=100 {
+                let mut profile = with_turns_of(if flow < 100 { 20_000 } else { 50_000 });
+                profile.announce(if flow < 100 { announced } else { 0 });
+                let (owner, cost) = profile.place(Owner { flow, ..Owner::default() }, 0);
+                queue.push(owner, cost, flow);
+            }
+            std::iter::from_fn(|| queue.pop()).position(|flow| flow == 100)
+        };
+
+        assert_eq!(count_ahead(0), Some(100));
+        assert_eq!(count_ahead(1_000_000), Some(0));
+    }
+
+    #[test]
+    fn an_announced_turn_is_charged_once() {
+        let cost = |profile: &Profile| profile.place(Owner::default(), 0).1;
+        let mut profile = Profile::new();
+        profile.on_turn(20_000, 1);
+        profile.announce(1_000_000);
+        assert_eq!((cost(&profile), profile.estimate()), (1_020_000, 1_000_000));
+
+        profile.on_turn(5_000_000, 0);
+        assert_eq!(cost(&profile), 4_000_000);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::{
 use futures::task::AtomicWaker;
 
 use super::{
-    DEADLINE,
+    ANNOUNCED, DEADLINE,
     gate::{GATE, Gate, Waiter},
     now,
     profile::Profile,
@@ -144,6 +144,7 @@ impl Turns {
             Some(before) => nanos(cpu::used_by_thread().saturating_sub(before)),
             None => (self.last_ended_at - began).min(length),
         });
+        self.profile.announce(ANNOUNCED.take());
         polled
     }
 
