@@ -55,7 +55,14 @@ def create_topic(broker: Broker, row: Row) -> None:
     configs = [word for config in row.topic_configs for word in ("--config", config)]
     run("topics", "--create", "--partitions", str(row.partitions), "--replication-factor", str(len(broker.pids)), *configs)
     # The load generator does not retry, so every leader must have opened its logs.
-    until(lambda: len(run("get-offsets").splitlines()) == row.partitions, 60, "the leaders", pause=0.05)
+
+    def has_leaders() -> bool:
+        try:
+            return len(run("get-offsets").splitlines()) == row.partitions
+        except subprocess.CalledProcessError:
+            return False  # That broker does not know the topic yet.
+
+    until(has_leaders, 60, "the leaders", pause=0.05)
     if broker.client:
         run("acls", "--add", "--allow-principal", "User:CN=client", "--operation", "All")
         # Kafka responds before its broker has applied it.
