@@ -49,6 +49,9 @@ pub struct BadDisk {
     pub struck_unseen: BTreeMap<Key, Offset>,
     /// The logs with a bit flipped in a segment since the broker last opened them.
     pub flipped: BTreeSet<Key>,
+    /// The logs with a bit flipped after a power cut had destroyed the manifest, before its first
+    /// synced copy.
+    pub flipped_without_manifest: BTreeSet<Key>,
     /// The offsets to which a flipped bit has moved a batch, within a gap between its neighbours.
     pub moved_within_gap: Vec<(Key, Range<Offset>)>,
 }
@@ -172,6 +175,10 @@ impl World {
                     let key = self.key_of_directory(&log);
                     let is_flip = matches!(how, Corruption::BitFlip);
                     self.bad_disk.flipped.extend(key.filter(|_| is_flip));
+
+                    let has_manifest = intact_manifest(&fs).is_some();
+                    let unrecorded = key.filter(|_| is_flip && !has_manifest);
+                    self.bad_disk.flipped_without_manifest.extend(unrecorded);
                 }
             }
         }
@@ -207,7 +214,7 @@ impl World {
         let key = self.key_in(topic, partition.parse().ok()?)?;
         let committed = self.oracle.committed.get(&key)?.last()?.epoch;
 
-        let manifest = [MANIFEST, SYNCED_MANIFEST].iter().find_map(|name| intact_body(fs, name))?;
+        let manifest = intact_manifest(fs)?;
         let line = manifest.lines().find(|l| l.starts_with(&format!("{topic} {partition} ")))?;
         let field = |at| line.split(' ').nth(at).and_then(|word| word.parse::<i64>().ok());
         let end = field(MANIFEST_END_FIELD).filter(|end| *end < self.oracle.committed_end(key))?;
@@ -298,4 +305,8 @@ impl World {
         (unscrubbed || !corrupt.is_empty())
             .then(|| format!("unscrubbed {unscrubbed}, corrupt {corrupt:?}"))
     }
+}
+
+fn intact_manifest(fs: &SimFs) -> Option<String> {
+    [MANIFEST, SYNCED_MANIFEST].iter().find_map(|name| intact_body(fs, name))
 }

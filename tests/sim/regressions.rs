@@ -543,3 +543,10 @@ fn a_revert_to_a_newer_epoch_is_the_known_exception() {
 fn a_replica_that_an_undelete_dropped_is_not_lost_when_it_is_assigned_back() {
     assert_holds(MANAGED_SEEDS + 3_248_781);
 }
+
+/// A power cut destroys a replica's only manifest, and its disk flips the epoch of the last batch.
+/// It then leads, and a follower replaces its own copy: the first exception of `agreement`.
+#[test]
+fn a_flipped_epoch_without_a_manifest_is_a_known_exception() {
+    assert!(run(BAD_DISK_SEEDS + 3_284_766, Detail::Counted).unwrap().is_excused);
+}

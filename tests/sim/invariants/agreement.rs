@@ -70,6 +70,22 @@ impl World {
         is_raised || is_moved
     }
 
+    /// The first exception, while the leader's high watermark is still below that batch: a follower
+    /// truncates its own copy, and fetches the leader's.
+    pub fn leader_has_flipped_epoch_at(&mut self, key: Key, offset: Offset) -> bool {
+        let is_unseen = self.bad_disk.struck_unseen.get(&key).is_some_and(|from| *from <= offset)
+            || self.bad_disk.flipped_without_manifest.contains(&key);
+        let Some(b) = self.plan.bad_disk.filter(|_| is_unseen) else { return false };
+        let slots = self.brokers[b].life.as_ref().map(|life| life.table.all()).unwrap_or_default();
+        let slot = slots.into_iter().find(|slot| (slot.topic_id, slot.partition) == key);
+        let Some(slot) = slot.filter(|slot| slot.lock().leads()) else { return false };
+
+        let committed = self.oracle.committed.get(&key).and_then(|all| all.get(offset as usize));
+        let Some(&committed) = committed else { return false };
+        let content = self.content(b, &slot, offset, offset + 1);
+        content.iter().any(|&(at, rec)| at == offset && differ_in_epoch_bit(rec, committed))
+    }
+
     pub fn compare_committed(&mut self, b: usize, sight: &Sight) {
         if self.ends_with_plausible_flip(b, sight) {
             return self.excuse("the last batch's header was flipped before it was recorded");

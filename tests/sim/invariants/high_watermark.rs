@@ -19,6 +19,9 @@ impl World {
             false => s.high_watermark,
         });
         if now.high_watermark < before {
+            if self.leader_has_flipped_epoch_at(key, now.high_watermark) {
+                return self.excuse("a leader epoch was flipped before it was recorded");
+            }
             let text = format!("broker {b} {key:?}: from {before} to {}", now.high_watermark);
             self.violate(ID, text);
         }
