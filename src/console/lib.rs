@@ -17,7 +17,6 @@
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
 mod access;
-#[doc(hidden)]
 pub mod actions;
 mod assignments;
 mod brokers;
@@ -25,7 +24,6 @@ mod cluster;
 pub mod connect;
 pub mod download;
 mod groups;
-#[doc(hidden)]
 pub mod health;
 mod history;
 mod lag;
@@ -37,7 +35,6 @@ mod query;
 mod records;
 mod reports;
 mod sampler_driver;
-#[doc(hidden)]
 pub mod schemas;
 mod share_group;
 pub mod sign_in;
@@ -189,7 +186,6 @@ impl Page {
     }
 
     /// The same, showing the built-in registry. It decodes records unless another is configured.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_own_registry(self, own_registry: Option<Arc<vltava_registry::Registry>>) -> Self {
         let registry =

@@ -55,7 +55,6 @@ impl Viewer {
     }
 
     /// The same user, for the schema registry.
-    #[doc(hidden)]
     #[must_use]
     pub fn registry_user(&self) -> vltava_registry::User {
         let Self { principal, host, acls, .. } = self.clone();

@@ -67,7 +67,6 @@ impl Brokers {
     }
 
     /// Sets when this broker's leader lease ends.
-    #[doc(hidden)]
     pub fn set_lease(&self, until: Mono) {
         self.lease.store(until.0, Ordering::Release);
     }

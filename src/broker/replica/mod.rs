@@ -45,12 +45,9 @@ pub mod integrity;
 pub mod isolation;
 pub mod isr_driver;
 pub mod isr_queue;
-#[doc(hidden)]
 pub mod kept_markers_driver;
 pub mod late_txns_driver;
-#[doc(hidden)]
 pub mod lease;
-#[doc(hidden)]
 pub mod lease_driver;
 pub mod life;
 pub mod lost_driver;

@@ -160,7 +160,6 @@ pub struct Broker {
     /// The order of requests that wait for an answer to that.
     pub turns: Turns,
     /// Checks records for topics with schema validation.
-    #[doc(hidden)]
     pub schemas: OnceLock<Box<dyn SchemaValidator>>,
     /// Metrics that clients send of themselves.
     pub client_metrics: ClientMetrics,
@@ -182,7 +181,6 @@ pub struct Broker {
 
 impl Broker {
     /// `host:port` of its inter-broker listener, which can be reached wherever the cluster works.
-    #[doc(hidden)]
     #[must_use]
     pub fn own_address(&self) -> Option<String> {
         let image = self.image();

@@ -263,7 +263,6 @@ impl Service for Clients {
 impl Clients {
     /// Serves `listener`. It instantiates the connection loop in this crate, which is optimized for
     /// speed, unlike its caller's.
-    #[doc(hidden)]
     #[inline(never)]
     #[must_use = "dropping the handle ends the listener and its connections"]
     pub fn serve(self, listener: Listener, shared: Shared) -> ListenerHandle {

@@ -57,7 +57,6 @@ impl Issuers {
     }
 
     /// Has the tokens of `listener` validated by `introspector`.
-    #[doc(hidden)]
     pub fn set_introspector(&self, listener: &str, introspector: Introspector) {
         let mut all = self.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
         all.insert(listener.to_owned(), Arc::new(introspector));

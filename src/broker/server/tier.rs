@@ -83,7 +83,6 @@ async fn restore(broker: &Broker, request: TierRequest) -> TierResponse {
 
 impl Broker {
     /// The driver of its partitions in `tier`.
-    #[doc(hidden)]
     #[must_use]
     pub fn tier_driver(&self, tier: &Arc<Tier>) -> TierDriver {
         let keys = TierKeys::read(|name| self.settings.layers.value(name));
@@ -98,7 +97,6 @@ impl Broker {
     }
 
     /// Its part in the ownership of `tier`.
-    #[doc(hidden)]
     #[must_use]
     pub fn tier_keeper<'a>(&'a self, tier: &'a Tier) -> Keeper<'a> {
         let interval_ms = TierKeys::read(|name| self.settings.layers.value(name)).interval_ms;

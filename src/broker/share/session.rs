@@ -108,7 +108,6 @@ impl ShareSessions {
     }
 
     /// The partitions of all sessions together.
-    #[doc(hidden)]
     #[must_use]
     pub fn partition_count(&self) -> usize {
         self.sessions.values().map(|session| session.members.len()).sum()

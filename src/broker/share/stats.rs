@@ -55,7 +55,6 @@ pub struct PartitionStats {
     pub lock_timeouts: u64,
 }
 
-#[doc(hidden)]
 impl SharePartitions {
     /// Acknowledged records since the start, by type.
     pub fn acknowledgements(&self) -> impl Iterator<Item = (&'static str, u64)> {

@@ -68,7 +68,6 @@ fn topic_of(
 }
 
 /// What topics inherit from a broker with `layers`, for the keys that delete records.
-#[doc(hidden)]
 #[must_use]
 pub fn inherited_retention(layers: &Layers) -> Vec<Config> {
     let defaults = describe_topic(&BTreeMap::new(), layers).into_iter();
@@ -299,7 +298,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn put_share_offsets(
         &self,
         shard: PartitionId,
@@ -360,7 +358,6 @@ impl Tier {
     ///
     /// # Errors
     /// The objects cannot be listed.
-    #[doc(hidden)]
     pub async fn all_share_offsets(&self) -> Result<(Vec<Commit>, Vec<StoreError>), StoreError> {
         let (shards, problems) = self.shards(SHARE_OFFSETS).await?;
         Ok((shards.into_iter().flat_map(|shard| shard.commits).collect(), problems))
@@ -370,7 +367,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn put_coverage(&self, broker: NodeId, all: &Coverage) -> Result<(), StoreError> {
         self.put_sealed(&format!("{COVERAGE}/{broker}"), all).await
     }
@@ -379,7 +375,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn put_defaults(
         &self,
         broker: NodeId,
@@ -392,7 +387,6 @@ impl Tier {
     ///
     /// # Errors
     /// The objects cannot be listed.
-    #[doc(hidden)]
     pub async fn all_defaults(
         &self,
     ) -> Result<(Vec<(i32, BrokerDefaults)>, Vec<StoreError>), StoreError> {
@@ -403,7 +397,6 @@ impl Tier {
     ///
     /// # Errors
     /// The objects cannot be listed.
-    #[doc(hidden)]
     pub async fn all_coverage(&self) -> Result<Vec<Coverage>, StoreError> {
         Ok(self.all_numbered(COVERAGE).await?.0.into_iter().map(|(_, all)| all).collect())
     }

@@ -85,16 +85,12 @@ pub struct Tier {
     /// `remote.fetch.max.wait.ms`.
     pub fetch_wait_ms: AtomicU64,
     /// `vltava.remote.storage.delete.grace.ms`.
-    #[doc(hidden)]
     pub delete_grace_ms: AtomicI64,
     /// `vltava.remote.storage.backup.age.ms`.
-    #[doc(hidden)]
     pub backup_age_ms: AtomicI64,
     /// `vltava.remote.storage.read.only`.
-    #[doc(hidden)]
     pub read_only: AtomicBool,
     /// Why the last round of the keeper, and that of the metadata and offsets, has failed.
-    #[doc(hidden)]
     pub round_failures: blocking::Mutex<[Option<String>; 2]>,
     /// A permit for each byte of memory that uploads may take.
     pub upload_memory: Semaphore,
@@ -199,7 +195,6 @@ impl Tier {
     }
 
     /// Whether it must neither write nor delete.
-    #[doc(hidden)]
     pub fn is_read_only(&self) -> bool {
         self.read_only.load(Ordering::Relaxed)
     }

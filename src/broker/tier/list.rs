@@ -33,14 +33,12 @@ impl Summarized for Page {
 }
 
 /// Whether `segment` stands for offsets whose objects were not found.
-#[doc(hidden)]
 #[must_use]
 pub fn is_gap(segment: &Segment) -> bool {
     segment.sum().segments == 0 && segment.layout.is_none()
 }
 
 /// Whether an operator has given up the records of `segment`.
-#[doc(hidden)]
 #[must_use]
 pub fn is_skipped(segment: &Segment) -> bool {
     segment.layout == Some(Extent::default())

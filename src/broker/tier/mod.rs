@@ -52,13 +52,11 @@ mod failures;
 pub mod foreign;
 pub(crate) mod hold;
 mod keeper;
-#[doc(hidden)]
 pub mod keeper_driver;
 pub mod list;
 pub mod names;
 mod objects_driver;
 pub mod owner_driver;
-#[doc(hidden)]
 pub mod ownership;
 mod pace_driver;
 pub(crate) mod points_driver;
@@ -80,9 +78,7 @@ pub use self::{
 };
 
 /// What a topic's problem names if a remote segment is missing or corrupt.
-#[doc(hidden)]
 pub const REPAIR_COMMAND: &str = "vltava bucket repair";
 
 /// How the problem of a restored partition ends that only the operator can resolve.
-#[doc(hidden)]
 pub const SKIP_DEFECTS: &str = "repeat `vltava restore run` with --accept missing-records";

@@ -95,7 +95,6 @@ pub fn list_name(
 }
 
 /// The start of the ids of all lists that the owners of one lineage write.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriterTag([u8; 4]);
 
@@ -126,7 +125,6 @@ pub fn sequence_of(name: &str) -> Option<u64> {
 }
 
 /// The partition of a list, by its name below [`LISTS`].
-#[doc(hidden)]
 #[must_use]
 pub fn key_of_list(name: &str) -> Option<Key> {
     let mut parts = name.split('/');

@@ -351,7 +351,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn delete_objects(
         &self,
         partition: &str,

@@ -22,7 +22,6 @@ const PENDING_MS_MAX: i64 = 15_000;
 const APPLY_MS_MAX: i64 = 5000;
 const PENDING_CHECK_LASTS_MS: i64 = 100;
 /// What a check says that will pass by itself.
-#[doc(hidden)]
 pub const WAITING: &str = "uploads wait until it is certain that no copy of this cluster is using \
                            the bucket, which takes about 30 s after a restart of all brokers";
 

@@ -150,7 +150,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn newest_root(&self, key: Key) -> Result<List, StoreError> {
         let folder = Folder { topic: String::new(), key };
         for name in self.store.list(&folder.lists(), &names::is_root).await?.iter().rev() {
@@ -380,7 +379,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn segments_of(
         &self,
         folder: &Folder,
@@ -416,7 +414,6 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    #[doc(hidden)]
     pub async fn newest_within(
         &self,
         folder: &Folder,

@@ -78,7 +78,6 @@ impl Admin {
     }
 
     /// Which rule is behind a POLICY_VIOLATION of DeleteRecords, whose response has no message.
-    #[doc(hidden)]
     pub async fn deletion_rule(&mut self, topic: &str) -> String {
         let cluster = self.configs(Kind::Broker, "", false).await.unwrap_or_default();
         let policies = Policies::parse(&own_values(Kind::Broker, cluster)).unwrap_or_default();

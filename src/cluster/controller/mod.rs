@@ -38,7 +38,6 @@ pub use balance::{Policy, VoterState, Voters};
 pub use command::{Command, Outcome, Refusal, Reply};
 pub use core::{Core, Settings, TopicDefaults, with_fixed_voters};
 pub use draft::Draft;
-#[doc(hidden)]
 pub use drivers::lifecycle_driver::Granted;
 pub use drivers::{
     carrier_driver::{Carrier, ClientRequest},

@@ -43,7 +43,6 @@ mod upkeep;
 mod voters;
 
 pub use entry::{EntryError, voters_named};
-#[doc(hidden)]
 pub use integrity::copy::{CopyFoundBy, accept_copy};
 pub use integrity::{MetadataFinding, small_files::set_aside_corrupt_bootstrap, verify_at_rest};
 pub use member::Quorum;

@@ -227,7 +227,6 @@ impl Query {
 
 impl Page {
     /// The same, with forms that change the cluster.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_writers(self, writers: Writers) -> Self {
         Self { writers, ..self }
@@ -356,7 +355,6 @@ impl Page {
     }
 
     /// As [`post`], with the result in place of the redirect to it.
-    #[doc(hidden)]
     #[deprecated(since = "0.5.0", note = "its result cannot be reloaded")]
     pub async fn submit(
         &self,

@@ -15,10 +15,8 @@ pub mod ports;
 pub mod principal;
 pub mod re2;
 pub mod repeats;
-#[doc(hidden)]
 pub mod space;
 pub mod time;
-#[doc(hidden)]
 pub mod wake;
 
 pub use durations::Durations;

@@ -107,70 +107,48 @@ pub enum Mutant {
     /// A replica that skips the remote records does not get their producers.
     TierSnapshotSkipped,
     /// A commit of the journal is not synced.
-    #[doc(hidden)]
     JournalUnsynced,
     /// A checkpoint empties the journal without syncing the segments.
-    #[doc(hidden)]
     JournalEmptiedEarly,
     /// Entries stay in the journal when their segment is truncated or renamed.
-    #[doc(hidden)]
     JournalOutlivesSegment,
     /// A sweep also deletes objects that are numbered after the oldest kept point.
-    #[doc(hidden)]
     SweepIgnoresNumbers,
     /// A chain is continued whatever batch the log has at its end.
-    #[doc(hidden)]
     ChainIgnoresFork,
     /// Compaction does not wait for the points.
-    #[doc(hidden)]
     CleanerIgnoresPoints,
     /// Pieces are merged from a log that no longer has their bytes.
-    #[doc(hidden)]
     MergeUnchecked,
     /// A cut counts as consistent although commits went on.
-    #[doc(hidden)]
     CutIgnoresCommits,
     /// A round reads the ends before the group offsets.
-    #[doc(hidden)]
     CutReadsEndsFirst,
     /// A cut ends at the high watermark although records above it were acknowledged.
-    #[doc(hidden)]
     CutIgnoresAcks,
     /// The age of a point leaves out its partitions that are behind.
-    #[doc(hidden)]
     AgeIgnoresBehind,
     /// Points age by the wall clock.
-    #[doc(hidden)]
     ExpiryByWallClock,
     /// The tier deletes segments that a kept point names.
-    #[doc(hidden)]
     TierIgnoresPoints,
     /// A load ends on the word of a broker that no longer leads.
-    #[doc(hidden)]
     RestoreUnfenced,
     /// A restored partition opens with the transactions that the cut has left open.
-    #[doc(hidden)]
     RestoreLeavesTransactionsOpen,
     /// A copy of the cluster's disks takes the bucket without watching the heartbeat.
-    #[doc(hidden)]
     KeeperSkipsWatch,
     /// The ring's state does not include the records of held appends.
-    #[doc(hidden)]
     HeldUncommitted,
     /// A turn empties a half of the ring without writing out what is held.
-    #[doc(hidden)]
     HeldReleasedEarly,
     /// A power cut brings back the ring's records of a segment that was truncated.
-    #[doc(hidden)]
     HeldOutlivesSegment,
     /// A sync leaves out what is held.
-    #[doc(hidden)]
     HeldUnsynced,
     /// A cancelled move drops its new replicas without a read-back.
-    #[doc(hidden)]
     RevertWithoutReadBack,
     /// A controller suspects itself although it hears some brokers.
-    #[doc(hidden)]
     DoubtDespiteHeartbeats,
 }
 

@@ -95,7 +95,6 @@ pub trait File: Send + Sync + fmt::Debug {
 
     /// Turns direct I/O on or off, where the file system has it. Buffers, positions and lengths must
     /// then be aligned to its blocks.
-    #[doc(hidden)]
     fn bypass_cache(&self, _is_direct: bool) {}
 
     /// Fills `buf` from `pos`.
@@ -275,7 +274,6 @@ pub trait Fs: Send + Sync + fmt::Debug {
     }
     /// Identifies the file at `path` across reboots and remounts; a copy of it has another id. `None`
     /// if it is unknown.
-    #[doc(hidden)]
     fn file_id(&self, _path: &Path) -> Option<String> {
         None
     }

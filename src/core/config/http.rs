@@ -188,7 +188,6 @@ impl Https {
     }
 
     /// The listener whose truststore verifies client certificates, and whose CRLs therefore apply.
-    #[doc(hidden)]
     #[must_use]
     pub fn trusts_like(&self) -> &str {
         self.certificate_listener.as_deref().unwrap_or(HTTPS)
@@ -242,7 +241,6 @@ impl ServerConfig {
         SchemaRegistry::of(&self.layers).ok()?.filter(|_| self.http.page && self.roles.broker)
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub fn is_secured(&self) -> bool {
         !self.security.authorizer_class.is_empty()

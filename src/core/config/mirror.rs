@@ -29,7 +29,6 @@ pub const LATE: &str = "vltava.mirror.late";
 /// The topic's key that keeps its [`Origin`] after a switch, while copied transactions may be open.
 pub const UNFINISHED: &str = "vltava.mirror.unfinished";
 /// The topic's key with the last time at which the copy of a compacted topic had caught up.
-#[doc(hidden)]
 pub const CAUGHT_UP: &str = "vltava.mirror.caught.up";
 /// Its value once the copy may have missed tombstones or transaction markers.
 pub const STALE: &str = "stale";

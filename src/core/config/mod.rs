@@ -29,10 +29,8 @@ pub mod oidc;
 pub mod policy;
 pub mod principals;
 pub mod public_url;
-#[doc(hidden)]
 pub mod registry;
 mod released;
-#[doc(hidden)]
 pub mod retention;
 mod roles;
 pub mod sasl;

@@ -12,10 +12,8 @@ pub const ENCRYPTION_KEY: &str = "vltava.remote.storage.encryption.key";
 /// The key that lists further encryption keys, for reading.
 pub const DECRYPTION_KEYS: &str = "vltava.remote.storage.decryption.keys";
 /// The key that puts every topic into the bucket.
-#[doc(hidden)]
 pub const BACKUP_AGE: &str = "vltava.remote.storage.backup.age.ms";
 /// The key that forbids writes to the bucket.
-#[doc(hidden)]
 pub const READ_ONLY: &str = "vltava.remote.storage.read.only";
 /// Where Apache Kafka lists its remote segments.
 pub const KAFKA_METADATA_TOPIC: &str = "__remote_log_metadata";
@@ -173,7 +171,6 @@ pub fn decryption_keys(layers: &Layers) -> Vec<Secret> {
 
 /// How long a record may wait for its upload under [`BACKUP_AGE`]; `None` if that is off. The rest
 /// of the age is for the round that sees the record, the round that uploads it, and the upload.
-#[doc(hidden)]
 #[must_use]
 pub fn backup_wait_ms(layers: &Layers) -> Option<i64> {
     let age: i64 = layers.get(BACKUP_AGE);

@@ -61,7 +61,6 @@ pub enum Place {
 }
 
 /// A file of certificate revocation lists.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CrlFile {
     /// The key of the configuration that names it.
@@ -162,7 +161,6 @@ impl Tls {
     ///
     /// # Errors
     /// The store whose provider failed.
-    #[doc(hidden)]
     pub fn resolve_secrets(mut self, layers: &Layers, fs: &dyn Fs) -> Result<Self, Broken> {
         let placeholders: Vec<_> =
             layers.dynamic_broker.values().filter(|v| v.contains("${")).collect();

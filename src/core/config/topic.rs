@@ -180,7 +180,6 @@ pub fn validate_topic_configs(
 
 /// Of two values of `key`, one that keeps and accepts all records that either does. Brokers
 /// may disagree on a default, and too much data is the error that can be corrected.
-#[doc(hidden)]
 #[must_use]
 pub fn keeping_most(key: &str, a: &str, b: &str) -> String {
     if key == "cleanup.policy" && a != b {

@@ -46,7 +46,6 @@ pub mod error;
 pub mod files;
 #[cfg(test)]
 mod fixture;
-#[doc(hidden)]
 pub mod gate;
 pub mod integrity;
 #[expect(clippy::module_inception, reason = "a room may be named for its main type")]
@@ -72,7 +71,6 @@ pub use dir::{
     shelf::ShelfMarks,
     state::{CleanEntry, DirState, FoundPartition, Leftover},
 };
-#[doc(hidden)]
 pub use dir::{
     assigned::AssignedAt,
     space::{Account, is_stray},

@@ -52,7 +52,6 @@ pub struct LogConfig {
     /// Of a tiered topic. Then `retention_ms` and `retention_bytes` are the local ones.
     pub tier: Option<crate::config::tier::TierConfig>,
     /// How long a record may wait for its upload, if the log is backed up and not tiered.
-    #[doc(hidden)]
     pub backup_wait_ms: Option<i64>,
     /// `vltava.deletion.hold`: see [`LogConfig::held`].
     pub is_held: bool,
@@ -101,7 +100,6 @@ impl LogConfig {
 
     /// These settings while automatic deletion is on hold: no record expires, and the log is not
     /// compacted. A tiered log still drops local segments that the bucket has.
-    #[doc(hidden)]
     #[must_use]
     pub fn held(mut self) -> Self {
         match &mut self.tier {

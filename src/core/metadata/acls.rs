@@ -307,7 +307,6 @@ impl Acls {
     }
 
     /// Changes whenever a rule is added or removed.
-    #[doc(hidden)]
     #[must_use]
     pub const fn digest(&self) -> u128 {
         self.digest

@@ -36,7 +36,6 @@ pub const RECORDS_VERSION_MANAGEMENT: i16 = 3;
 pub const RECORDS_VERSION_TIERS: i16 = 4;
 /// Its level from which there may be transaction markers and former names of deleted topics, and
 /// heads of topics that are not tiered.
-#[doc(hidden)]
 pub const RECORDS_VERSION_KEPT_MARKERS: i16 = 5;
 /// Its level from which there may be restore points, and restores from them.
 pub const RECORDS_VERSION_POINTS: i16 = 6;

@@ -56,7 +56,6 @@ pub fn record() -> Record {
 
 impl Image {
     /// Whether automatic deletion is on hold.
-    #[doc(hidden)]
     #[must_use]
     pub fn holds_deletion(&self) -> bool {
         is_on(self.configs().value(&ConfigResource::all_brokers(), KEY))

@@ -121,10 +121,8 @@ pub enum ManagementRecord {
     /// A kept topic was restored or purged.
     ForgetDeletedTopic(Uuid),
     /// A transaction ended while the topic was deleted.
-    #[doc(hidden)]
     KeptMarker(KeptMarker),
     /// A topic is restored under another name.
-    #[doc(hidden)]
     FormerName(FormerName),
 }
 
@@ -162,7 +160,6 @@ pub struct Retained {
 
 impl Retained {
     /// The highest leader epoch of its partitions.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_epoch(&self) -> LeaderEpoch {
         self.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0)
@@ -215,7 +212,6 @@ impl Management {
     }
 
     /// What deleted and restored topics have missed.
-    #[doc(hidden)]
     #[must_use]
     pub const fn kept_markers(&self) -> &KeptMarkers {
         &self.kept_markers

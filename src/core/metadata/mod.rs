@@ -14,10 +14,8 @@ pub mod credentials;
 pub mod delta;
 pub mod features;
 mod history;
-#[doc(hidden)]
 pub mod hold;
 pub mod image;
-#[doc(hidden)]
 pub mod kept_markers;
 pub mod listing;
 pub mod loader;

@@ -96,21 +96,18 @@ impl Head {
     }
 
     /// Segments that end at or below this offset, and are not listed, may be deleted.
-    #[doc(hidden)]
     #[must_use]
     pub fn released(&self) -> Offset {
         self.released_below.unwrap_or(self.start)
     }
 
     /// Whether it starts where a local log did, and the bucket may have earlier records.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unexplored(&self) -> bool {
         !self.has_segments() && self.released() < self.start
     }
 
     /// What is released if its list is replaced.
-    #[doc(hidden)]
     #[must_use]
     pub fn listed_end(&self) -> Offset {
         if self.has_segments() { self.end() } else { 0 }
@@ -118,7 +115,6 @@ impl Head {
 
     /// The offsets and lists of `next`, as the successor of this head. A decision has deleted what
     /// lies below `decided` and is not listed. A start that moves without one releases nothing.
-    #[doc(hidden)]
     #[must_use]
     pub fn followed_by(&self, next: Self, decided: Offset) -> Self {
         let released = self.released().max(decided);
@@ -135,7 +131,6 @@ impl Head {
     }
 
     /// The same head with the next sequence. Its commit makes every other one in flight fail.
-    #[doc(hidden)]
     #[must_use]
     pub fn again(&self) -> Self {
         Self { sequence: self.sequence + 1, ..self.clone() }
@@ -168,7 +163,6 @@ pub enum TierRecord {
     /// cluster that is formatted with the old id would take the objects for its garbage.
     Owner(Arc<str>),
     /// Restore points.
-    #[doc(hidden)]
     Backup(BackupRecord),
 }
 

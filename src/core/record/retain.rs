@@ -182,7 +182,6 @@ pub fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
 }
 
 /// A batch without records or producer that covers offsets whose records are gone.
-#[doc(hidden)]
 #[must_use]
 pub fn placeholder(
     base_offset: i64,

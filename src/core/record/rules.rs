@@ -40,7 +40,6 @@ pub struct Rules {
 impl Rules {
     /// The bound on inflated bytes for reading a stored batch: the most that any topic admits,
     /// since `max.message.bytes` may have been lowered after the batch was accepted.
-    #[doc(hidden)]
     pub const STORED_INFLATED_BYTES_MAX: usize = 1 << 30;
 
     /// The bound on inflated bytes for a topic of this batch size: a hundred times as much, within

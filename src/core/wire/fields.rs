@@ -23,7 +23,6 @@ pub trait Field: Sized {
     fn set_throttle_ms(&mut self, _ms: i32) {}
 
     /// Roughly how much memory it holds besides its own size.
-    #[doc(hidden)]
     fn heap_bytes(&self) -> usize {
         0
     }

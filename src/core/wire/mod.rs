@@ -27,7 +27,6 @@ pub mod records;
 pub mod safe_copy;
 #[cfg(any(test, feature = "sim"))]
 pub mod sample;
-#[doc(hidden)]
 pub mod schemas;
 pub mod scrub;
 pub mod tier;

@@ -11,7 +11,6 @@ use crate::base::{ErrorCode, Uuid};
 pub struct Source(u64, Option<Growth>);
 
 /// A message with one long array and plausible values. Other arrays have one element.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct Shape {
     /// Which array is long, in the order of encoding.
@@ -59,7 +58,6 @@ impl Source {
     }
 
     /// A source of one message of this shape.
-    #[doc(hidden)]
     #[must_use]
     pub fn shaped(shape: Shape) -> Self {
         Self(0, Some(Growth { shape, arrays: 0, element: None, is_inner_next: false }))

@@ -14,14 +14,11 @@ pub mod action {
     /// Passes a part of a backup to the controller.
     pub const RESTORE: i8 = 2;
     /// Makes this cluster the bucket's owner. Ask again until the response says that it is.
-    #[doc(hidden)]
     pub const CLAIM: i8 = 3;
     /// Rebuilds the lists of the partitions of a topic that the broker leads. Without a topic it
     /// lists the topics in the bucket.
-    #[doc(hidden)]
     pub const REPAIR: i8 = 4;
     /// Removes their unknown objects, or without a topic those of unknown topics.
-    #[doc(hidden)]
     pub const CLEAN: i8 = 5;
     /// The `Status` of restore points and of the last restore.
     pub const BACKUP_STATUS: i8 = 6;

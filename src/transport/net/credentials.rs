@@ -22,7 +22,6 @@ pub struct Credentials {
     pub tls: Option<Arc<Client>>,
     /// The user of the web console whose identity each connection takes, and their address.
     /// Only for users of the library: the console needs groups too, and uses [`super::Identity`].
-    #[doc(hidden)]
     pub acts_as: Option<Arc<(Principal, IpAddr)>>,
 }
 

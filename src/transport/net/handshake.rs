@@ -93,7 +93,6 @@ pub async fn accept_or_tell(socket: TcpStream, tls: &Server, peer: IpAddr) -> Op
 }
 
 /// Completes, and logs it, when the certificate that the client of `stream` presented is revoked.
-#[doc(hidden)]
 pub fn revocation(stream: &Stream, peer: IpAddr) -> impl Future<Output = ()> + Send + use<> {
     let admitted = stream.tls.as_ref().and_then(|tls| tls.admitted.clone());
     async move {

@@ -153,7 +153,6 @@ impl Exchange {
     }
 
     /// The token of `message`, if its provider must be asked before [`Exchange::receive`] takes it.
-    #[doc(hidden)]
     #[must_use]
     pub fn token_to_introspect(&self, message: &[u8], terms: &ListenerSasl) -> Option<String> {
         const MESSAGE_BYTES_MAX: usize = 64 * 1024;
@@ -164,7 +163,6 @@ impl Exchange {
     }
 
     /// Takes the provider's response about that token, or why there is none.
-    #[doc(hidden)]
     pub fn set_introspection(&mut self, response: Result<Vec<u8>, String>) {
         self.introspected = Some(response);
     }

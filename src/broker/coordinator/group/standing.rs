@@ -46,7 +46,6 @@ pub struct GroupStanding {
 
 impl GroupStanding {
     /// The partitions that members have, and for which nothing is committed.
-    #[doc(hidden)]
     #[must_use]
     pub fn uncommitted(&self, image: &Image) -> BTreeSet<(Arc<str>, PartitionId)> {
         let mut all = BTreeSet::new();

@@ -61,7 +61,6 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
     }
 
     /// The transactional records that are replayed next were written under this producer epoch.
-    #[doc(hidden)]
     fn replay_producer_epoch(&mut self, _producer_id: i64, _epoch: i16) {}
 
     /// The records that are replayed next were written at this time.

@@ -315,7 +315,6 @@ impl<H: Host> Shell<H> {
     }
 
     /// The partitions whose shards take calls.
-    #[doc(hidden)]
     #[must_use]
     pub fn served(&self) -> Vec<PartitionId> {
         let all = self.inner.table.all().into_iter();

@@ -119,7 +119,6 @@ impl ShareStates {
     }
 
     /// The start offsets in the shards that take calls.
-    #[doc(hidden)]
     #[must_use]
     pub fn start_offsets(&self) -> Vec<(ShareKey, Offset)> {
         self.look(ShareShard::start_offsets).into_iter().flatten().collect()

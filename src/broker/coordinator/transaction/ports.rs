@@ -44,13 +44,11 @@ pub trait TxnBroker: Send + Sync + fmt::Debug {
     fn leader_of(&self, partition: &TopicPartition, as_of: Offset) -> Leader;
 
     /// The metadata; `None` for a broker that keeps no deleted topics.
-    #[doc(hidden)]
     fn image(&self) -> Option<Arc<Image>> {
         None
     }
 
     /// Has the controller commit `marker`.
-    #[doc(hidden)]
     fn keep_marker(&self, _marker: KeptMarker) -> BoxFuture<'static, Result<(), ErrorCode>> {
         Box::pin(std::future::ready(Err(ErrorCode::UnsupportedVersion)))
     }

@@ -8,7 +8,6 @@ pub mod moves;
 pub mod moves_driver;
 mod reserve;
 mod shelves;
-#[doc(hidden)]
 pub mod space_driver;
 mod stalls;
 mod wait_driver;

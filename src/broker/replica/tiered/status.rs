@@ -100,10 +100,8 @@ pub struct TopicStatus {
     /// Steps that have failed, and objects that are missing or corrupt.
     pub problems: Vec<String>,
     /// The age of the oldest record that is not in the bucket.
-    #[doc(hidden)]
     pub unsaved_ms: u64,
     /// Objects that no list names, and that no decision has deleted.
-    #[doc(hidden)]
     pub unknown_objects: u64,
 }
 
@@ -152,7 +150,6 @@ impl ReplicaTable {
     }
 
     /// When the remote logs that this broker leads were last complete.
-    #[doc(hidden)]
     pub fn tier_coverage(&self, image: &Image) -> Coverage {
         let (mut topics, now_ms) = (BTreeMap::<_, Vec<_>>::new(), self.clock.now().wall_ms);
         for slot in self.tiered_slots(image) {

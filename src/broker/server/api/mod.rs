@@ -17,7 +17,6 @@ pub(crate) mod partitions;
 mod preprocess;
 pub(crate) mod produce;
 mod produce_append;
-#[doc(hidden)]
 pub mod produce_schemas;
 mod produce_txn;
 pub(crate) mod quorum;

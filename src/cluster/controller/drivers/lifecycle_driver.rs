@@ -82,7 +82,6 @@ pub(super) struct Wishes {
 }
 
 /// A leader lease, as the last heartbeat brought it.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Granted {
     /// When it ends.
@@ -188,7 +187,6 @@ impl BrokerLifecycle {
     }
 
     /// Follows the leader lease; `None` while this broker is fenced or has no heartbeat stream.
-    #[doc(hidden)]
     #[must_use]
     pub fn lease(&self) -> watch::Receiver<Option<Granted>> {
         self.lease.clone()

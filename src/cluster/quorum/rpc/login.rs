@@ -44,7 +44,6 @@ pub trait Gate: Send + Sync + fmt::Debug {
     /// Begins a login; `None`: the mechanism is not enabled.
     fn begin(&self, mechanism: &str) -> Option<Exchange>;
     /// Fetches what [`Gate::receive`] needs to check `message`.
-    #[doc(hidden)]
     fn prepare<'a>(&'a self, _exchange: &'a mut Exchange, _message: &[u8]) -> BoxFuture<'a, ()> {
         Box::pin(std::future::ready(()))
     }

@@ -183,7 +183,6 @@ pub struct Key {
     /// Whether it is hidden from DescribeConfigs and the documentation.
     pub internal: bool,
     /// Whether DescribeConfigs shows it only where it is set, as Kafka does. It is documented.
-    #[doc(hidden)]
     pub unlisted: bool,
 }
 

@@ -148,7 +148,6 @@ pub struct TokenTerms {
 
 impl TokenTerms {
     /// Set if the provider validates each token.
-    #[doc(hidden)]
     #[must_use]
     pub fn introspection(&self) -> Option<&strimzi::Introspection> {
         self.strimzi.as_ref()?.introspection.as_ref()

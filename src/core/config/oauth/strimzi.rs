@@ -48,12 +48,10 @@ pub struct StrimziTerms {
     /// How to authenticate to the JWKS or introspection endpoint.
     pub jwks_credential: Option<JwksCredential>,
     /// Set if the provider validates each token, instead of its keys.
-    #[doc(hidden)]
     pub introspection: Option<Introspection>,
 }
 
 /// Token introspection (RFC 7662).
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Introspection {
     /// `oauth.introspection.endpoint.uri`.

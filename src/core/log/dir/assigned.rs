@@ -35,7 +35,6 @@ impl AssignedAt {
 
 impl LogDir {
     /// The note that an earlier run left.
-    #[doc(hidden)]
     #[must_use]
     pub fn assigned_at(&self) -> Option<AssignedAt> {
         let bytes = self.fs.read(&self.path.join(FILE), SMALL_FILE_BYTES_MAX).ok()?;
@@ -47,7 +46,6 @@ impl LogDir {
     ///
     /// # Errors
     /// The old note stays.
-    #[doc(hidden)]
     pub fn note_assigned(&self, at: &AssignedAt) -> std::io::Result<()> {
         let (path, text) = (self.path.join(FILE), format!("{} {}\n", at.history, at.offset));
         let tmp = path.with_extension("tmp");

@@ -46,7 +46,6 @@ fn is_same_file(one: &str, other: &str) -> bool {
 
 impl LogDir {
     /// Whether the directory is a copy of one that was in use, and no start has loaded it yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.is_copy.load(Ordering::Acquire)
@@ -71,7 +70,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Full`, `Io`.
-    #[doc(hidden)]
     pub fn declare_copy(&self) -> Result<super::DirState, LogError> {
         self.write_atomic(&self.path.join(FILE), &checksummed(DECLARED))?;
         self.read_state()
@@ -81,7 +79,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn mark_running(&self) -> Result<(), LogError> {
         self.check()?;
         let remove = |name: &str| {
@@ -128,7 +125,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn mark_stopped(&self) -> Result<(), LogError> {
         self.check()?;
         if self.is_copy() {

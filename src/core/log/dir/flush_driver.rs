@@ -138,7 +138,6 @@ impl FlushDriver {
     }
 
     /// As [`FlushDriver::submit`], so that one commit of the journal serves them all.
-    #[doc(hidden)]
     pub fn submit_all(&self, requests: Vec<(FlushTicket, FlushDone)>) {
         let mut queue = self.shared.lock();
         let (was_idle, before) = (queue.journaled.is_empty(), queue.order.len());

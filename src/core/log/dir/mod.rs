@@ -350,7 +350,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Full` or `Io`. A directory that does not exist is no error.
-    #[doc(hidden)]
     pub fn delete_log(
         &self,
         tp: &TopicPartition,
@@ -366,7 +365,6 @@ impl LogDir {
     ///
     /// # Errors
     /// As [`LogDir::delete_log`].
-    #[doc(hidden)]
     pub fn delete_log_unsynced(
         &self,
         tp: &TopicPartition,
@@ -388,7 +386,6 @@ impl LogDir {
     ///
     /// # Errors
     /// As [`LogDir::delete_log`].
-    #[doc(hidden)]
     pub fn keep_as_stray(&self, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
         if let Some(name) = self.rename_log(tp, Fate::Stray, unique)? {
             self.note_stray(&name);
@@ -415,7 +412,6 @@ impl LogDir {
     }
 
     /// Removes a directory that an earlier run renamed, when `due` has come.
-    #[doc(hidden)]
     pub fn delete_leftover(&self, leftover: &Leftover, reason: Reason, due: Mono) {
         let path = self.path.join(&leftover.name);
         let permit = reason.permit(&leftover.tp, format_args!("{}", path.display()));

@@ -68,7 +68,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Io`.
-    #[doc(hidden)]
     pub fn sync_renames(&self) -> Result<(), LogError> {
         let Removals { renames, synced_renames, .. } = *self.removals.lock();
         if synced_renames < renames {

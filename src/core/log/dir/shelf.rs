@@ -211,7 +211,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn delete_shelved(
         &self,
         logs: &[((Uuid, PartitionId), Uuid)],

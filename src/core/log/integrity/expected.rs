@@ -313,7 +313,6 @@ impl Manifest {
     }
 
     /// The leader epoch of the last committed record of `tp`.
-    #[doc(hidden)]
     #[must_use]
     pub fn last_epoch(&self, tp: &TopicPartition) -> Option<LeaderEpoch> {
         Some(self.logs.get(tp)?.last_epoch?.0)

@@ -69,7 +69,6 @@ pub(super) mod state;
 mod taint_test;
 mod watermark;
 
-#[doc(hidden)]
 pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};
 pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, deleted_epoch, outline};
 pub use offline::scrub_offline;

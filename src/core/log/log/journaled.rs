@@ -30,7 +30,6 @@ struct Run {
 impl Log {
     /// Offers all further batches to the journal, for as long as `flush.messages` is 1. The owner
     /// must flush through a [`FlushDriver`](crate::log::FlushDriver), which maintains the journal.
-    #[doc(hidden)]
     pub fn use_journal(&mut self) {
         if self.journaled.is_none() {
             self.journaled =

@@ -86,7 +86,6 @@ impl Log {
     ///
     /// # Errors
     /// As there.
-    #[doc(hidden)]
     pub fn read_records(
         &mut self,
         may_wait: bool,

@@ -165,7 +165,6 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn snapshot_at_end(&mut self, now: Now) -> Result<Vec<u8>, LogError> {
         self.load(now)?;
         Ok(snapshot::encode(self.producers.iter()))

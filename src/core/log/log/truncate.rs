@@ -21,7 +21,6 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `Offline`. Not `Full`: cutting needs no space.
-    #[doc(hidden)]
     pub fn truncate(&mut self, offset: Offset, reason: Reason, now: Now) -> Result<bool, LogError> {
         self.dir.check()?;
         self.load(now)?;
@@ -76,7 +75,6 @@ impl Log {
     /// # Errors
     /// `Full` if the new segment cannot be made: the log is empty then, or as it was if it had no
     /// files. `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn truncate_fully(
         &mut self,
         offset: Offset,
@@ -133,7 +131,6 @@ impl Log {
     ///
     /// # Errors
     /// `OutOfRange` above the log end. `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn delete_below(
         &mut self,
         offset: Offset,

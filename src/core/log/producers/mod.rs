@@ -68,7 +68,6 @@ pub struct ProducerEntry {
 }
 
 /// Whether `batch` is the marker of a committed transaction.
-#[doc(hidden)]
 #[must_use]
 pub fn is_commit_marker(header: &BatchHeader, batch: &[u8]) -> bool {
     header.is_control() && Marker::read(header, batch).is_some_and(|m| !m.aborted)

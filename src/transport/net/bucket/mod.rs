@@ -81,14 +81,12 @@ pub trait Store: fmt::Debug + Send + Sync {
 
     /// Checks with the scratch object `name`, which it deletes again, that [`Self::create`] works
     /// and does not overwrite. Returns notes for `doctor`.
-    #[doc(hidden)]
     fn examine<'a>(&'a self, name: &'a str) -> Call<'a, Vec<String>> {
         let _ = name;
         Box::pin(async { Ok(Vec::new()) })
     }
 
     /// The longest part of a name between slashes.
-    #[doc(hidden)]
     fn name_part_bytes_max(&self) -> usize {
         usize::MAX
     }

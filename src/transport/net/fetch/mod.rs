@@ -24,10 +24,8 @@ use crate::{
     },
 };
 
-#[doc(hidden)]
 pub mod api;
 mod environment;
-#[doc(hidden)]
 pub mod introspection;
 pub mod kubernetes;
 
@@ -103,7 +101,6 @@ pub async fn fetch_authorized(
 ///
 /// # Errors
 /// The file with the token cannot be read.
-#[doc(hidden)]
 pub async fn authorization(terms: &TokenTerms, fs: &Arc<dyn Fs>) -> Result<Option<String>, String> {
     const TOKEN_BYTES_MAX: usize = 1024 * 1024;
     Ok(Some(match terms.strimzi.as_ref().and_then(|s| s.jwks_credential.as_ref()) {

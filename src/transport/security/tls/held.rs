@@ -143,7 +143,6 @@ impl Certificates {
     ///
     /// # Errors
     /// One cannot be loaded: the broker must not start.
-    #[doc(hidden)]
     pub fn load_dynamic_trust(&self, layers: &Layers, now: u64) -> Result<(), String> {
         for (name, held) in &self.held {
             held.load_dynamic_trust(name, layers, &*self.fs, now).map_err(|why| {

@@ -158,7 +158,6 @@ impl Server {
     }
 
     /// Whether a dynamic truststore may still replace the static one at this start.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_provisional(&self) -> bool {
         self.is_provisional.load(Ordering::Acquire)

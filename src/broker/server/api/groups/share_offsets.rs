@@ -103,7 +103,6 @@ pub(crate) async fn describe_share_group_offsets(
 impl Broker {
     /// By topic and partition, the lag of a share group that this broker coordinates, in records.
     /// `None` where it is unknown, and empty if the group's state cannot be read.
-    #[doc(hidden)]
     pub async fn share_group_lag(&self, group: &str) -> BTreeMap<String, Vec<(i32, Option<i64>)>> {
         let all = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
         let topics = stand(self, all).await.unwrap_or_default().into_iter().map(|topic| {

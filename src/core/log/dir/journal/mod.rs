@@ -168,7 +168,6 @@ impl LogDir {
     ///
     /// # Errors
     /// `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn checkpoint_journal(&self) -> Result<(), LogError> {
         self.checkpoint_if(State::has_entries)?;
         let _turn = blocking::lock(&self.journal.upkeep);

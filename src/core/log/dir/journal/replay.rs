@@ -74,7 +74,6 @@ impl LogDir {
     ///
     /// # Errors
     /// As [`LogDir::open`].
-    #[doc(hidden)]
     pub fn complete_segments(fs: &Arc<dyn Fs>, path: &Path) -> Result<(), LogError> {
         let is_absent = |name: &str| matches!(fs.stat(&path.join(name)), Ok(None));
         if FILES.into_iter().chain([MARKER, RING_FILE]).chain(barrier::ALL).all(is_absent) {

@@ -107,7 +107,6 @@ pub fn is_stray(dir: &LogDir, tp: &TopicPartition) -> bool {
 
 impl LogDir {
     /// What it holds besides live replicas. Does no I/O.
-    #[doc(hidden)]
     #[must_use]
     pub fn account(&self) -> Account {
         let deleted_topics = self.shelved().iter().map(|(_, bytes)| bytes).sum();
@@ -124,7 +123,6 @@ impl LogDir {
     }
 
     /// Counts the directory `name` as a stray for as long as it exists.
-    #[doc(hidden)]
     pub fn note_stray(&self, name: &str) {
         // What a quorum recovery has kept of the old metadata is no replica.
         if !name.starts_with(METADATA_LOG) {
@@ -143,7 +141,6 @@ impl LogDir {
     }
 
     /// Brings the account up to date with the disk, where an operator may have removed things.
-    #[doc(hidden)]
     pub fn refresh_account(&self) {
         self.refresh_quarantine();
         self.refresh_shelf();
@@ -155,7 +152,6 @@ impl LogDir {
 
     /// Expires quarantine files by the `retention_ms` of their partitions, and frees what a nearly
     /// full disk or a repair needs. With `keeps_records` no new deletion is decided.
-    #[doc(hidden)]
     pub fn free_space(
         &self,
         keeps_records: bool,

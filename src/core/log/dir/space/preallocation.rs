@@ -76,7 +76,6 @@ impl LogDir {
     }
 
     /// Whether its logs are to release what they have preallocated.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs_preallocated_space(&self) -> bool {
         let is_short = |space| shortfall(space, PREALLOCATE_PERCENT) > 0;
@@ -89,7 +88,6 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `Offline`.
-    #[doc(hidden)]
     pub fn release_preallocated(&mut self) -> Result<(), LogError> {
         self.dir.check()?;
         let home = Home::of(&self.dir, &self.tp);
