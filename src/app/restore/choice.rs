@@ -209,7 +209,7 @@ async fn choose_newest(
     let newer = |why: StoreError| format!("a point after {number} cannot be read: {why}. {accept}");
     let mut problems: Vec<_> = match unreadable {
         // That point is not lost, so not even --ignore-problems skips it.
-        Some(failed @ StoreError::Failed(..)) => return Err(newer(failed)),
+        Some(failed) if failed.is_request_failure() => return Err(newer(failed)),
         other => other.into_iter().map(newer).collect(),
     };
 

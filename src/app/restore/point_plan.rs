@@ -26,7 +26,7 @@ use crate::{
         record::decode_batch,
         tiers::{ENABLE, Head, Summary},
     },
-    net::bucket::StoreErrorKind,
+    net::bucket::StoreError,
     pb::{
         backup::{Departed, Partition, Selection},
         tier::{Config, PartitionHead, Topic},
@@ -348,8 +348,8 @@ impl Plan {
         for ((name, entry), of_tier) in entries.iter().zip(of_tier) {
             let of_chain = of_chains.remove(&point::key_of(entry)).unwrap_or_default();
             let all = of_tier.map_err(text)?.into_iter().chain(of_chain);
-            problems.extend(all.map(|defect| match StoreErrorKind::of(&defect) {
-                StoreErrorKind::Archived => {
+            problems.extend(all.map(|defect| match defect {
+                StoreError::Archived(..) => {
                     Risk::UnreadableObjects.problem(format!("{name}: {defect}"))
                 }
                 _ => Problem::missing(format!("{name}: {defect}")),

@@ -121,7 +121,7 @@ impl Service {
         let number = known.header.number;
 
         let mut defects = match bucket.point(number).await {
-            Err(failed @ StoreError::Failed(..)) => return Err(failed),
+            Err(failed) if failed.is_request_failure() => return Err(failed),
             unreadable => Vec::from_iter(unreadable.err()),
         };
         let sizes = bucket.data_sizes().await?;

@@ -16,10 +16,7 @@
 use std::ops::RangeInclusive;
 
 use super::{Bucket, Service};
-use crate::{
-    log::gate::Reason,
-    net::bucket::{StoreError, StoreErrorKind},
-};
+use crate::{log::gate::Reason, net::bucket::StoreError};
 
 const EXPIRED: &str = "vltava/expired";
 /// Exists from a cluster's first point until `backup expire --all`, and has the cluster's id.
@@ -131,11 +128,9 @@ impl Bucket<'_> {
     async fn is_marked(self) -> Result<bool, StoreError> {
         match self.0.store.get(MARKER, None).await {
             Ok(content) => Ok(content == marker_of(self.0.cluster_id())),
-            Err(error) => match StoreErrorKind::of(&error) {
-                StoreErrorKind::Missing | StoreErrorKind::Corrupt => Ok(false),
-                StoreErrorKind::Archived => Ok(true),
-                StoreErrorKind::Failed => Err(error),
-            },
+            Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => Ok(false),
+            Err(StoreError::Archived(..)) => Ok(true),
+            Err(failed @ StoreError::Failed(..)) => Err(failed),
         }
     }
 
@@ -176,7 +171,7 @@ impl Bucket<'_> {
         let Some(newest) = self.newest().await?.point else { return Ok(Losses::default()) };
         let expired = match self.0.store.get(EXPIRED, None).await {
             Ok(content) => Expired::parse(&content).unwrap_or_default(),
-            Err(failed @ StoreError::Failed(..)) => return Err(failed),
+            Err(failed) if failed.is_request_failure() => return Err(failed),
             Err(_) => Expired::default(),
         };
 

@@ -50,7 +50,7 @@ pub enum LoadError {
 impl From<StoreError> for LoadError {
     fn from(error: StoreError) -> Self {
         match error {
-            StoreError::Failed(..) => Self::Failed(error.to_string()),
+            StoreError::Archived(..) | StoreError::Failed(..) => Self::Failed(error.to_string()),
             defect => Self::Defect(defect),
         }
     }

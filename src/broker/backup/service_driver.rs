@@ -329,17 +329,17 @@ impl Service {
         let number = point.header.number;
         match bucket.hashed_header(point.header.oldest).await {
             Err(ReadError::Store(StoreError::Missing(_))) => return Ok(false),
-            Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+            Err(ReadError::Store(failed)) if failed.is_request_failure() => return Err(failed),
             _ => {}
         }
         // In this order: the successor cannot have expired while this point exists.
         match bucket.hashed_header(number + 1).await {
             Err(ReadError::Store(StoreError::Missing(_))) => {}
-            Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+            Err(ReadError::Store(failed)) if failed.is_request_failure() => return Err(failed),
             _ => return Ok(false),
         }
         match bucket.hashed_header(number).await {
-            Err(ReadError::Store(failed @ StoreError::Failed(..))) => Err(failed),
+            Err(ReadError::Store(failed)) if failed.is_request_failure() => Err(failed),
             found => Ok(found.is_ok_and(|(_, hash)| hash == point.hash)),
         }
     }

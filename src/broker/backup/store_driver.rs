@@ -136,7 +136,7 @@ impl Bucket<'_> {
         while let Some(header) = headers.next().await {
             match header {
                 Ok(_) => break,
-                Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+                Err(ReadError::Store(failed)) if failed.is_request_failure() => return Err(failed),
                 Err(_) => _ = numbers.pop(),
             }
         }
@@ -153,7 +153,7 @@ impl Bucket<'_> {
         while let Some(number) = untried.pop() {
             match self.read_point(number).await {
                 Ok(point) => return Ok(Newest { point: Some(point), ..newest }),
-                Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+                Err(ReadError::Store(failed)) if failed.is_request_failure() => return Err(failed),
                 Err(unreadable) => newest.problems.push(unreadable.into_store_error()),
             }
             if newest.problems.len() >= UNREADABLE_MAX {

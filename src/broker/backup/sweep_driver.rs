@@ -20,7 +20,7 @@ use crate::{
     base::Mono,
     log::gate::Reason,
     metadata::{backup::Backups, tiers::Key},
-    net::bucket::{StoreError, StoreErrorKind},
+    net::bucket::StoreError,
     pb::backup::{Link, Partition},
     tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
 };
@@ -52,7 +52,7 @@ pub(super) struct Chores {
 
 /// Whether another attempt may succeed, so that `error` says nothing about the object.
 fn is_transient(error: &StoreError) -> bool {
-    StoreErrorKind::of(error) == StoreErrorKind::Failed
+    matches!(error, StoreError::Failed(..))
 }
 
 /// The objects that a lifecycle rule archives first.

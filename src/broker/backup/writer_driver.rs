@@ -343,7 +343,7 @@ impl Service {
             None => Ok(point),
             Some(parent) => match bucket.hashed_header(parent.header.number).await {
                 Err(ReadError::Store(StoreError::Missing(_))) => Err(overtaken),
-                Err(ReadError::Store(failed @ StoreError::Failed(..))) => Err(failed.into()),
+                Err(ReadError::Store(failed)) if failed.is_request_failure() => Err(failed.into()),
                 _ => Ok(point),
             },
         }

@@ -263,7 +263,10 @@ impl Tier {
         {
             match self.get_sealed(&format!("{METADATA}/{name}")).await {
                 Ok(backup) => return Ok((Some(backup), problems)),
-                Err(e @ (ReadError::Key(_) | ReadError::Store(StoreError::Failed(..)))) => {
+                Err(
+                    e @ (ReadError::Key(_)
+                    | ReadError::Store(StoreError::Archived(..) | StoreError::Failed(..))),
+                ) => {
                     return Err(e);
                 }
                 Err(ReadError::Store(e) | ReadError::WrongKey(e)) => problems.push(e),

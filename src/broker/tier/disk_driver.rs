@@ -66,7 +66,7 @@ impl Tier {
         let Some(disk) = self.disk.get() else { return Ok(false) };
         match self.store.get(&disk.name(), None).await {
             Ok(recorded) => Ok(str::from_utf8(&recorded).is_ok_and(|text| disk.is_copy_of(text))),
-            Err(failed @ StoreError::Failed(..)) => Err(failed),
+            Err(failed) if failed.is_request_failure() => Err(failed),
             Err(_) => Ok(false),
         }
     }

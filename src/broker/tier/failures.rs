@@ -50,7 +50,7 @@ impl Failures {
     ) -> Option<String> {
         let is_due =
             |logged: Option<Mono>| logged.is_none_or(|at| at.after_ms(LOG_EVERY_MS) <= now);
-        if matches!(error, StoreError::Failed(..)) {
+        if error.is_request_failure() {
             self.request = Some((now, error.to_string()));
             is_due(self.request_logged).then(|| self.request_logged = Some(now))?;
             return Some(error.to_string());

@@ -45,7 +45,7 @@ impl Tier {
     /// for a listing to report: it may just have expired.
     pub(crate) async fn probe_object(&self, name: &str) -> Result<(), StoreError> {
         match self.store.get(name, Some(0..1)).await {
-            Err(failed @ StoreError::Failed(..)) => Err(failed),
+            Err(failed) if failed.is_request_failure() => Err(failed),
             _ => Ok(()),
         }
     }
@@ -60,7 +60,7 @@ impl Tier {
         for (key, head) in heads {
             let folder = Folder::of(*key, head);
             let segments = match self.segments_of(&folder, head, head.start).await {
-                Err(failed @ StoreError::Failed(..)) => return Err(failed),
+                Err(failed) if failed.is_request_failure() => return Err(failed),
                 listed => listed.unwrap_or_default(),
             };
             if let Some(oldest) = segments.first() {

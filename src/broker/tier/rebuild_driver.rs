@@ -22,7 +22,7 @@ use super::{
 use crate::{
     base::{Offset, Uuid},
     metadata::tiers::{Head, Key},
-    net::bucket::{StoreError, StoreErrorKind},
+    net::bucket::StoreError,
     pb::tier::{Epoch, Extent, Layout, List, Segment},
     record::batch::crc32c,
 };
@@ -122,7 +122,7 @@ fn unless_bad<T>(
     problems: &mut Vec<StoreError>,
 ) -> Result<Option<T>, StoreError> {
     match result {
-        Err(e @ StoreError::Failed(..)) => Err(e),
+        Err(e) if e.is_request_failure() => Err(e),
         other => Ok(other.map_err(|e| problems.push(e)).ok()),
     }
 }
@@ -274,7 +274,7 @@ impl Tier {
         };
 
         let content = match self.store.get(&name(INDEXES), Some(range)).await {
-            Err(e) if StoreErrorKind::of(&e) == StoreErrorKind::Archived => None,
+            Err(StoreError::Archived(..)) => None,
             read => unless_bad(read, &mut Vec::new())?,
         };
         let index = content.and_then(|content| foreign::parse_epochs(&content)).unwrap_or_default();
@@ -437,6 +437,7 @@ impl Tier {
         let is_list = |e: &StoreError| {
             let (StoreError::Missing(url)
             | StoreError::Corrupt(url, _)
+            | StoreError::Archived(url, _)
             | StoreError::Failed(url, _)) = e;
             url.starts_with(&lists)
         };

@@ -56,7 +56,7 @@ pub(in crate::replica) struct Tiered {
 fn refusal(miss: Miss) -> Refusal {
     let (code, error) = match miss {
         Miss::Pending => return AWAITS_BUCKET.into(),
-        Miss::Failed(e @ StoreError::Failed(..)) => (AWAITS_BUCKET, e),
+        Miss::Failed(e @ (StoreError::Archived(..) | StoreError::Failed(..))) => (AWAITS_BUCKET, e),
         Miss::Failed(e @ StoreError::Missing(_)) => (ErrorCode::KafkaStorageError, e),
         Miss::Failed(e @ StoreError::Corrupt(..)) => (ErrorCode::CorruptMessage, e),
     };

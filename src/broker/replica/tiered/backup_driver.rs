@@ -159,7 +159,7 @@ impl Worker<'_> {
             let offsets = start..segment.sum().end;
             match self.download_segment(&folder, &segment, from, offsets.clone()).await? {
                 Ok(()) => {}
-                Err(e @ StoreError::Failed(..)) => return Err(text(e).into()),
+                Err(e) if e.is_request_failure() => return Err(text(e).into()),
                 Err(e) if head.skips_defects => tracing::error!(
                     "Restoring without the records from there to offset {}: {e}",
                     offsets.end - 1

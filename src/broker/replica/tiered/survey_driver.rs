@@ -15,7 +15,6 @@ use crate::{
     base::{Mutant, mutant},
     log::gate::Reason,
     metadata::tiers::Head,
-    net::bucket::StoreError,
     pb::tier::List,
     record::batch::{BatchHeader, batches},
     tier::{
@@ -128,7 +127,7 @@ impl Worker<'_> {
         if oldest.has_segments() {
             match self.tier.load_list(folder, &oldest.root).await {
                 Ok(root) => needed.lists.extend(root.pages.into_iter().map(|page| page.name)),
-                Err(failed @ StoreError::Failed(..)) => return Err(text(failed)),
+                Err(failed) if failed.is_request_failure() => return Err(text(failed)),
                 // Its pages are unknown.
                 Err(_) => needed.from_sequence = 0,
             }

@@ -72,7 +72,7 @@ impl Worker<'_> {
         let folder = Folder::of(self.key, head);
         let why = match self.tier.read_back(&folder, segment, offsets).await {
             Ok(()) => return Ok(true),
-            Err(failed @ StoreError::Failed(..)) => return Err(self.stalled(&failed)),
+            Err(failed) if failed.is_request_failure() => return Err(self.stalled(&failed)),
             Err(defect) => self.stalled(&defect),
         };
         let pause_ms = RECHECK_MS_MIN + (segment.sum().bytes / RECHECK_BYTES_PER_MS) as i64;

@@ -15,38 +15,8 @@ const RESPONSE_CHARS_MAX: usize = 400;
 pub(super) const NO_CONDITIONAL_WRITES: &str = "the store does not support conditional writes \
     (If-None-Match), which keep two clusters from owning one bucket: upgrade it, or use another";
 
-/// Begins the description of [`StoreErrorKind::Archived`], and of nothing else.
 const ARCHIVED: &str = "the object is archived: restore it to a storage class that can be read at \
     once, and exclude the prefix from the lifecycle rule that archives it";
-
-/// What a [`StoreError`] says about its object.
-///
-/// That type and the port that returns it are released, and can gain no variant or field. So the
-/// kind crosses the port in the description, which only this file writes and reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StoreErrorKind {
-    /// There is no such object.
-    Missing,
-    /// It is not what was written.
-    Corrupt,
-    /// Its storage class cannot be read at once. Another attempt fails the same way.
-    Archived,
-    /// Nothing: the request failed, and another attempt may succeed.
-    Failed,
-}
-
-impl StoreErrorKind {
-    /// The kind of `error`.
-    #[must_use]
-    pub fn of(error: &StoreError) -> Self {
-        match error {
-            StoreError::Missing(_) => Self::Missing,
-            StoreError::Corrupt(..) => Self::Corrupt,
-            StoreError::Failed(_, why) if why.starts_with(ARCHIVED) => Self::Archived,
-            StoreError::Failed(..) => Self::Failed,
-        }
-    }
-}
 
 /// An error with its sources, on one line.
 #[derive(Debug)]
@@ -87,6 +57,10 @@ impl Cause {
         self.has_code(&["NoSuchBucket", "ContainerNotFound"])
     }
 
+    fn is_archived(&self) -> bool {
+        self.has_code(&["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"])
+    }
+
     pub(super) fn is_beyond_end(&self) -> bool {
         self.has_code(&["InvalidRange"])
             || self.has(&["416 Range", "Requested range was invalid", "Wanted range"])
@@ -100,7 +74,7 @@ impl Cause {
     fn fix(&self) -> Option<&'static str> {
         Some(if self.lacks_bucket() {
             "the bucket does not exist: create it, or correct vltava.remote.storage.url"
-        } else if self.has_code(&["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"]) {
+        } else if self.is_archived() {
             ARCHIVED
         } else if self.has(&["with Object Lock parameters"]) {
             "the bucket has Object Lock, which requires checksums: set \
@@ -150,6 +124,15 @@ impl Cause {
         request.chars().take(REQUEST_CHARS_MAX).chain(response.chars().take(response_max)).collect()
     }
 
+    /// The error of a request for `url`.
+    pub(super) fn to_error(&self, url: String) -> StoreError {
+        if self.is_archived() {
+            StoreError::Archived(url, self.describe())
+        } else {
+            StoreError::Failed(url, self.describe())
+        }
+    }
+
     /// The fix, if the cause is a known one, and the details.
     pub(super) fn describe(&self) -> String {
         if self.has(&["peer certificate"])
@@ -194,16 +177,16 @@ mod tests {
 
     #[test]
     fn only_the_response_code_makes_an_object_archived() {
-        for (name, code, kind) in [
-            ("t", "InvalidObjectState", StoreErrorKind::Archived),
-            ("t", "BlobArchived", StoreErrorKind::Archived),
-            ("t", "BlobBeingRehydrated", StoreErrorKind::Archived),
-            ("InvalidObjectState", "AccessDenied", StoreErrorKind::Failed),
-            (ARCHIVED, "Unknown", StoreErrorKind::Failed),
+        for (name, code, is_archived) in [
+            ("t", "InvalidObjectState", true),
+            ("t", "BlobArchived", true),
+            ("t", "BlobBeingRehydrated", true),
+            ("InvalidObjectState", "AccessDenied", false),
+            (ARCHIVED, "Unknown", false),
         ] {
-            let why = response(name, "403 Forbidden", code).describe();
-            let error = StoreError::Failed(name.to_owned(), why);
-            assert_eq!(StoreErrorKind::of(&error), kind, "{error}");
+            let error = response(name, "403 Forbidden", code).to_error(name.to_owned());
+            assert_eq!(matches!(error, StoreError::Archived(..)), is_archived, "{error}");
+            assert!(error.is_request_failure(), "{error}");
         }
     }
 

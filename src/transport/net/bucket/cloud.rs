@@ -34,7 +34,7 @@ pub(super) struct Cloud {
 }
 
 pub(super) fn failed(url: String, error: &(dyn Error + 'static)) -> StoreError {
-    StoreError::Failed(url, Cause::of(error).describe())
+    Cause::of(error).to_error(url)
 }
 
 impl Cloud {
@@ -50,7 +50,7 @@ impl Cloud {
             }
             _ if cause.is_deleted_already() => StoreError::Missing(url),
             _ if cause.is_beyond_end() => StoreError::Corrupt(url, "it is truncated".to_owned()),
-            _ => StoreError::Failed(url, cause.describe()),
+            _ => cause.to_error(url),
         }
     }
 

@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, fmt, ops::Range};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-pub use self::{causes::StoreErrorKind, cloud::UPLOAD_BYTES_MAX, connect::open};
+pub use self::{cloud::UPLOAD_BYTES_MAX, connect::open};
 
 /// Why a request did not succeed, by what the caller can do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,12 +27,24 @@ pub enum StoreError {
     /// The object is not what was written. Another attempt reads the same.
     #[error("{0} is corrupt: {1}")]
     Corrupt(String, String),
+    /// The object's storage class cannot be read at once. Another attempt fails the same way.
+    #[error("request for {0} failed: {1}")]
+    Archived(String, String),
     /// Another attempt may succeed. A write may have taken place all the same, or may still.
     #[error("request for {0} failed: {1}")]
     Failed(String, String),
 }
 
 impl StoreError {
+    /// Whether the request itself failed, so that the object may well be intact.
+    #[must_use]
+    pub fn is_request_failure(&self) -> bool {
+        match self {
+            Self::Archived(..) | Self::Failed(..) => true,
+            Self::Missing(_) | Self::Corrupt(..) => false,
+        }
+    }
+
     fn lost_piece(url: &str) -> Self {
         Self::Failed(url.to_owned(), "an earlier write of the upload failed".to_owned())
     }
