@@ -1,11 +1,8 @@
 //! From an ID token to a principal and its groups.
 
-use openidconnect::{
-    Nonce, NonceVerifier as _,
-    core::{CoreJwsSigningAlgorithm, CoreProviderMetadata},
-};
 use serde_json::Value;
 
+use super::metadata::Metadata;
 use crate::{
     base::{Principal, civil::parse_rfc3339},
     config::oidc::{Oidc, PREFIX},
@@ -70,8 +67,8 @@ impl Candidate {
 /// "the ID token".
 pub(super) fn verify(
     token: &str,
-    nonce: Option<&Nonce>,
-    provider: &CoreProviderMetadata,
+    nonce: Option<&str>,
+    provider: &Metadata,
     keys: &KeySet,
     config: &Oidc,
     now_ms: i64,
@@ -83,8 +80,11 @@ pub(super) fn verify(
     let expires_ms = check_times(&claims, now_ms)?;
 
     if let Some(sent) = nonce {
-        let found = claims["nonce"].as_str().map(|text| Nonce::new(text.to_owned()));
-        sent.verify(found.as_ref()).map_err(|why| format!("is of another sign-in: {why}"))?;
+        let found = claims["nonce"].as_str().ok_or("is of another sign-in: missing nonce claim")?;
+        // The browser holds the nonce, so the time of this comparison reveals nothing to it.
+        if found != sent {
+            return Err("is of another sign-in: nonce mismatch".to_owned());
+        }
     }
 
     let identity = Identity {
@@ -101,10 +101,8 @@ pub(super) fn verify(
     })
 }
 
-fn check_header(header: &Value, provider: &CoreProviderMetadata) -> Result<(), String> {
-    let algorithm = serde_json::from_value::<CoreJwsSigningAlgorithm>(header["alg"].clone());
-    let announced = provider.id_token_signing_alg_values_supported();
-    if !algorithm.is_ok_and(|algorithm| announced.contains(&algorithm)) {
+fn check_header(header: &Value, provider: &Metadata) -> Result<(), String> {
+    if !provider.id_token_signing_alg_values_supported.contains(&header["alg"]) {
         return Err("has an algorithm (alg) that the provider's metadata does not list".to_owned());
     }
 

@@ -7,11 +7,12 @@
 //! - A sign-in that is under way is stored in the browser. In the node, anonymous requests could
 //!   evict it. The cookie needs no signature: the provider binds its code to the verifier.
 //! - The provider is first called for a sign-in, so its outage does not delay the node's start.
-//! - The `openidconnect` crate reads the metadata and builds the authorization request, but reads
-//!   no token: it lacks ES512, and fails on an unusual type in a field that we do not use.
-//!   Signatures are verified as on OAUTHBEARER listeners, but RSA keys may be shorter.
+//! - The `oauth2` crate builds the authorization request. We read the tokens, since an unusual type
+//!   in a field that we do not use must not fail a sign-in. Signatures are verified as on
+//!   OAUTHBEARER listeners, but RSA keys may be shorter.
 
 mod identity;
+mod metadata;
 mod tokens;
 mod transport;
 
@@ -19,16 +20,16 @@ use std::{fmt::Display, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use openidconnect::{
-    AuthorizationCode, ClientId, CsrfToken, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier,
-    RedirectUrl, Scope,
-    core::{CoreAuthenticationFlow, CoreClient, CoreProviderMetadata},
-    url::form_urlencoded,
+use oauth2::{
+    AuthorizationCode, ClientId, CsrfToken, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl,
+    Scope,
+    basic::BasicClient,
+    url::{Url, form_urlencoded},
 };
 use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
-use self::{identity::Identity, tokens::Tokens, transport::Transport};
+use self::{identity::Identity, metadata::Metadata, tokens::Tokens, transport::Transport};
 use super::users::{Proof, User};
 use crate::{
     config::oidc::Oidc,
@@ -72,7 +73,7 @@ pub(super) fn parameter(query: &str, name: &str) -> Option<String> {
 /// A sign-in that is under way.
 pub(super) struct Pending {
     state: CsrfToken,
-    nonce: Nonce,
+    nonce: CsrfToken,
     verifier: PkceCodeVerifier,
     /// The view to continue with, which the browser can change.
     pub(super) next: String,
@@ -88,7 +89,7 @@ impl Pending {
         let mut parts = cookie.split('.').filter(|part| !part.is_empty()).map(str::to_owned);
         Some(Self {
             state: CsrfToken::new(parts.next()?),
-            nonce: Nonce::new(parts.next()?),
+            nonce: CsrfToken::new(parts.next()?),
             verifier: PkceCodeVerifier::new(parts.next()?),
             next: String::from_utf8(URL_SAFE_NO_PAD.decode(parts.next()?).ok()?).ok()?,
         })
@@ -103,7 +104,7 @@ pub(super) struct Grant {
 
 struct Discovery {
     at: Instant,
-    metadata: CoreProviderMetadata,
+    metadata: Metadata,
 }
 
 pub(super) struct Provider {
@@ -127,18 +128,19 @@ impl Provider {
 
     /// The URL to send the browser to, and what it must bring back.
     pub(super) async fn begin(&self, next: &str) -> Result<(String, Pending), Failure> {
-        let metadata = self.recent_discovery().await?.metadata.clone();
+        let endpoint = self.recent_discovery().await?.metadata.authorization_endpoint.clone();
         let id = ClientId::new(self.config.client_id.clone());
         let callback = RedirectUrl::new(self.config.console.join(CALLBACK)).map_err(unavailable)?;
-        let client =
-            CoreClient::from_provider_metadata(metadata, id, None).set_redirect_uri(callback);
+        let client = BasicClient::new(id).set_auth_uri(endpoint).set_redirect_uri(callback);
 
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
-        let flow = CoreAuthenticationFlow::AuthorizationCode;
-        let (mut url, state, nonce) = client
-            .authorize_url(flow, CsrfToken::new_random, Nonce::new_random)
+        let nonce = CsrfToken::new_random();
+        let (mut url, state) = client
+            .authorize_url(CsrfToken::new_random)
+            .add_scope(Scope::new("openid".to_owned()))
             .add_scopes(self.config.scopes.iter().cloned().map(Scope::new))
             .set_pkce_challenge(challenge)
+            .add_extra_param("nonce", nonce.secret().as_str())
             .url();
         self.transport.check_scheme(url.as_str()).map_err(unavailable)?;
         for (name, value) in &self.config.parameters {
@@ -162,7 +164,7 @@ impl Provider {
         ];
         let tokens = self.request_tokens(&form).await?;
 
-        let identity = self.identify(&tokens, Some(&pending.nonce)).await?;
+        let identity = self.identify(&tokens, Some(pending.nonce.secret().as_str())).await?;
         let principal = identity.principal.clone();
         let groups = identity.groups.clone();
         let grant = Grant { identity, refresh_token: tokens.refresh };
@@ -242,14 +244,14 @@ impl Provider {
         tokens::request(grant, &discovery.metadata, &self.config, &self.transport).await
     }
 
-    async fn identify(&self, tokens: &Tokens, nonce: Option<&Nonce>) -> Result<Identity, Failure> {
+    async fn identify(&self, tokens: &Tokens, nonce: Option<&str>) -> Result<Identity, Failure> {
         let missing = || Failure::Rejected("the provider has issued no ID token".to_owned());
         let token = tokens.id.as_deref().ok_or_else(missing)?;
 
         // Sign-ins are rare. With fresh keys for each, a rotation or a revocation applies at once.
         let discovery = self.discover().await?;
         let metadata = &discovery.metadata;
-        let url = metadata.jwks_uri().url().as_str();
+        let url = metadata.jwks_uri.as_str();
         let document = self.get(url).await?;
         let keys = KeySet::parse(&document).map_err(|why| unavailable_at(url, why))?;
 
@@ -275,8 +277,8 @@ impl Provider {
         occasion: &str,
     ) -> Result<Value, Failure> {
         let discovery = self.recent_discovery().await?;
-        let Some(endpoint) = discovery.metadata.userinfo_endpoint() else { return Ok(Value::Null) };
-        let url = endpoint.url().as_str();
+        let Some(endpoint) = &discovery.metadata.userinfo_endpoint else { return Ok(Value::Null) };
+        let url = endpoint.as_str();
 
         let bearer = format!("Bearer {}", tokens.access);
         let request = Request { authorization: Some(bearer.as_str()), form: None };
@@ -294,16 +296,17 @@ impl Provider {
         Ok(claims)
     }
 
-    /// The library's discovery would also fetch the keys, in a form that only it can use.
     async fn discover(&self) -> Result<Arc<Discovery>, Failure> {
-        let issuer = IssuerUrl::new(self.config.issuer.clone()).map_err(unavailable)?;
-        let url = issuer.join(".well-known/openid-configuration").map_err(unavailable)?;
+        let issuer = &self.config.issuer;
+        let base = issuer.strip_suffix('/').unwrap_or(issuer);
+        let url = format!("{base}/.well-known/openid-configuration");
+        let url = Url::parse(&url).map_err(unavailable)?;
         let document = self.get(url.as_str()).await?;
 
-        let metadata: CoreProviderMetadata = serde_json::from_slice(&document)
+        let metadata: Metadata = serde_json::from_slice(&document)
             .map_err(|why| unavailable_at(url.as_str(), format!("malformed metadata: {why}")))?;
-        let named = metadata.issuer().as_str();
-        if named != self.config.issuer {
+        let named = &metadata.issuer;
+        if named != issuer {
             let why = format!("unexpected issuer {named}; the configured one must be identical");
             return Err(unavailable_at(url.as_str(), why));
         }

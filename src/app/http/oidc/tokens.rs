@@ -1,12 +1,9 @@
 //! Requests to the token endpoint (RFC 6749, sections 4.1.3, 5 and 6).
 
-use openidconnect::{
-    core::{CoreClientAuthMethod, CoreProviderMetadata},
-    url::form_urlencoded,
-};
+use oauth2::url::form_urlencoded;
 use serde_json::Value;
 
-use super::{Failure, transport::Transport, unavailable_at};
+use super::{Failure, metadata::Metadata, transport::Transport, unavailable_at};
 use crate::{
     config::oidc::{AuthMethod, Oidc, PREFIX},
     net::fetch::{self, Request},
@@ -23,14 +20,14 @@ pub(super) struct Tokens {
 /// `grant` is the form without the client's credentials.
 pub(super) async fn request(
     grant: &[(&str, &str)],
-    provider: &CoreProviderMetadata,
+    provider: &Metadata,
     config: &Oidc,
     transport: &Transport,
 ) -> Result<Tokens, Failure> {
-    let Some(endpoint) = provider.token_endpoint() else {
+    let Some(endpoint) = &provider.token_endpoint else {
         return Err(Failure::Unavailable("its metadata has no token_endpoint".to_owned()));
     };
-    let url = endpoint.url().as_str();
+    let url = endpoint.as_str();
 
     let (authorization, form) = authenticate(grant, provider, config);
     let request = Request { authorization: authorization.as_deref(), form: Some(form.as_str()) };
@@ -47,15 +44,13 @@ pub(super) async fn request(
 /// The `Authorization` header and the form. Only one of them may identify the client.
 fn authenticate(
     grant: &[(&str, &str)],
-    provider: &CoreProviderMetadata,
+    provider: &Metadata,
     config: &Oidc,
 ) -> (Option<String>, String) {
     let uses_basic = match config.auth_method {
         AuthMethod::Basic => true,
         AuthMethod::Post => false,
-        AuthMethod::Auto => provider
-            .token_endpoint_auth_methods_supported()
-            .is_none_or(|methods| methods.contains(&CoreClientAuthMethod::ClientSecretBasic)),
+        AuthMethod::Auto => provider.supports_basic_auth(),
     };
 
     let mut form = form_urlencoded::Serializer::new(String::new());
