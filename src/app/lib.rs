@@ -1,6 +1,4 @@
 //! The server and the command line, and the other crates' modules under one root for the tests.
-//!
-//! This crate is internal: `src/lib.rs` lists what is promised to users of the library.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

@@ -486,11 +486,3 @@ fn the_mode_is_what_a_write_would_meet() {
     log.is_read_only = true;
     log.expect(&[("GET /mode", "", "READONLY"), ("GET /mode/s", "", "40409")]);
 }
-
-#[test]
-fn released_routes_are_still_served() {
-    for route in include_str!("../../tests/house/released/registry-routes.txt").lines() {
-        let (method, target) = route.split_once(' ').unwrap();
-        assert!(Request::parse(method, target).is_ok(), "{route}");
-    }
-}

@@ -7,19 +7,12 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use super::tidy::{files, is_test_attribute};
 
 /// Names that destroy data, or that are ways around stating a reason.
-const DESTRUCTIVE: [&str; 14] = [
+const DESTRUCTIVE: [&str; 7] = [
     "remove_file",
     "remove_dir_all",
     "set_len",
     "Truncate",
-    "Unstated",
-    "truncate_to",
-    "truncate_fully_and_start_at",
-    "advance_log_start",
-    "remove_leftover",
-    "purge_shelved",
     "Removal",
-    "drop_future",
     "confirm_remote",
     "delete_expired",
 ];
@@ -29,13 +22,11 @@ const DESTRUCTIVE: [&str; 14] = [
 const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/gate.rs:", "the gate"),
     ("src/core/log/dir/removal.rs:", "removes what was scheduled with a permit"),
-    ("src/core/log/released.rs:", "deprecated functions, which pass the gate without a reason"),
     ("src/core/base/ports.rs:", "the port"),
     ("src/core/os/", "implements the port"),
     ("src/core/testing/", "implements the port"),
     ("src/core/log/dir/stall/fs.rs:", "forwards the port"),
     ("src/broker/tier/objects_driver.rs:delete_objects", "the gate for the bucket"),
-    ("src/broker/tier/objects_driver.rs:delete", "deprecated; passes the gate without a reason"),
     ("src/broker/replica/tiered/trim_driver.rs:read_back", "has just read them from the bucket"),
     ("src/broker/replica/partition/tiered.rs:delete_expired", "stops at the total retention"),
     ("src/broker/replica/upkeep_driver.rs:retention_of", "calls the one above"),
@@ -63,7 +54,6 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/dir/created.rs:begin_run", "its list"),
     ("src/core/log/dir/failed_sync.rs:", "its empty markers"),
     ("src/core/log/segment/rescue.rs:write_copy", "an unfinished copy"),
-    ("src/core/log/dir/future.rs:drop_future", "unused; passes the gate without a reason"),
     ("src/core/log/dir/copy.rs:", "its marker, and the checkpoints of a copy"),
     ("src/core/log/dir/held/file.rs:set_len", "forwards the port"),
     ("src/core/log/dir/held/replay.rs:trim_replayed", "the space behind the end of a file"),
@@ -174,7 +164,7 @@ fn a_bypass_is_found() {
         "impl A { fn a(&self) { if x { self.fs.remove_file(p); } } fn fine() { v.remove(0); } }
         fn b() { fs.open(p, OpenMode::Truncate) }
         async fn c() { self.tier\n.delete(&names).await }
-        fn d() { log.truncate(0, Reason::Unstated, now) }
+        fn d() { removals.push(Removal { paths, dirs, due }) }
         #[cfg(test)] mod tests { fn e() { file.set_len(0) } }";
     assert_eq!(Vec::from_iter(functions(code)), ["a", "b", "c", "d"]);
 }

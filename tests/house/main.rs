@@ -6,5 +6,5 @@ mod deletion;
 mod fault_checker;
 mod manual;
 mod metrics;
-mod released;
+mod release;
 mod tidy;

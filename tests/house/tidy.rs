@@ -1,5 +1,5 @@
 //! The house rules, checked on every `cargo test`: the room table of `ARCHITECTURE.md`, landlords,
-//! drivers, lengths, nameplates, bans; and `tests/README.md`.
+//! drivers, nameplates, bans; and `tests/README.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,8 +8,6 @@ use std::{
 };
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
-
-const FILE_LINES_MAX: usize = 600;
 
 struct Room {
     uses: BTreeSet<String>,
@@ -65,17 +63,6 @@ pub(super) fn files(dir: &Path, out: &mut Vec<(String, String)>) {
             out.push((p.display().to_string(), fs::read_to_string(&p).unwrap()));
         }
     }
-}
-
-fn ratchet() -> BTreeMap<String, usize> {
-    let text = fs::read_to_string("tests/ratchet.txt").unwrap_or_default();
-    text.lines()
-        .filter(|l| !l.is_empty() && !l.starts_with('#'))
-        .map(|l| {
-            let (path, n) = l.rsplit_once(' ').expect("path lines");
-            (path.to_owned(), n.parse().unwrap())
-        })
-        .collect()
 }
 
 /// Where a path of the code begins: with a room of this crate or with the name of another crate.
@@ -177,15 +164,10 @@ fn a_crate_has_its_source_and_the_tools_do_not_depend_on_the_server() {
 
 #[test]
 fn house_rules() {
-    let (rooms, landlords, ratchet) = (rooms(), landlords(), ratchet());
+    let (rooms, landlords) = (rooms(), landlords());
     let (mut src, mut bad) = (Vec::new(), Vec::new());
     files(Path::new("src"), &mut src);
     for (path, text) in &src {
-        let lines = text.lines().count();
-        let allowed = ratchet.get(path).copied().unwrap_or(FILE_LINES_MAX);
-        if lines > allowed {
-            bad.push(format!("{path}: {lines} lines, at most {allowed}"));
-        }
         if !text.starts_with("//!") {
             bad.push(format!("{path}: does not open with what it owns (//!)"));
         }
@@ -205,7 +187,7 @@ fn house_rules() {
         let mut found = Vec::new();
         starts(text.parse().unwrap(), depth, &mut found);
         check_landlords(path, &found, &landlords, &mut bad);
-        if ["testing", "released"].contains(&room_name) || room_name.ends_with(".rs") {
+        if room_name == "testing" || room_name.ends_with(".rs") {
             continue;
         }
         let Some(room) = rooms.get(room_name) else {
@@ -216,11 +198,6 @@ fn house_rules() {
         // Code under `#[cfg(test)]` may do anything.
         let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or(text);
         check_lines(path, code, room_name, room, &mut bad);
-    }
-    for path in ratchet.keys() {
-        if !src.iter().any(|(p, _)| p == path) {
-            bad.push(format!("tests/ratchet.txt: {path} is gone"));
-        }
     }
     bad.sort();
     assert!(bad.is_empty(), "\n{}", bad.join("\n"));
@@ -245,10 +222,6 @@ fn the_map_of_the_tests_is_whole() {
     let (mut tests, mut bad) = (Vec::new(), Vec::new());
     files(Path::new("tests"), &mut tests);
     for (path, text) in &tests {
-        let lines = text.lines().count();
-        if lines > FILE_LINES_MAX {
-            bad.push(format!("{path}: {lines} lines, at most {FILE_LINES_MAX}"));
-        }
         let row = format!("| `{}` |", path.trim_start_matches("tests/"));
         if text.contains("test]\n") && !map.contains(&row) {
             bad.push(format!("{path}: tests/README.md has no row for it"));

@@ -1,5 +1,5 @@
 //! Users, rules, limits and tokens by Kafka's tools, as a guide has them: what the tools print, and what a
-//! node does by it. `scripts/tools-vs-kafka` compares them with Kafka's own.
+//! node does by it. `tests/system/clients/tools-vs-kafka` compares them with Kafka's own.
 
 use std::{
     fs,

@@ -1,6 +1,6 @@
 //! Streams groups (KIP-1071) from end to end, by raw frames as threads of an application send them:
 //! internal topics are made, tasks are shared out and move, the group outlives a kill -9, and Kafka's tool
-//! shows it. `scripts/streams-rounds` does so with Kafka Streams itself.
+//! shows it. `tests/system/faults/streams-rounds` does so with Kafka Streams itself.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

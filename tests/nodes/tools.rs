@@ -1,5 +1,5 @@
 //! The tools that administer a cluster, as people call them, against one small cluster: what they print
-//! and what it did. `scripts/tools-vs-kafka` compares them with Kafka's own.
+//! and what it did. `tests/system/clients/tools-vs-kafka` compares them with Kafka's own.
 
 use std::{
     fs,

@@ -30,7 +30,6 @@
 //!    before it is archived.
 
 pub mod group;
-mod released;
 pub mod runtime;
 pub mod share_state;
 pub mod transaction;
@@ -41,8 +40,6 @@ pub use group::{
     settings::{ConsumerSettings, MigrationPolicy, Settings},
     standing::GroupStanding,
 };
-#[allow(deprecated)]
-pub use released::*;
 pub use runtime::{
     ports::{Appended, Bounds, Chunk, ShardLog},
     table::partition_for,

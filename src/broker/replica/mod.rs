@@ -57,7 +57,6 @@ pub(crate) mod produce;
 pub mod publish;
 pub mod quota;
 pub mod read;
-mod released;
 pub mod safe_copy_driver;
 pub mod settings;
 pub mod slot;
@@ -70,6 +69,3 @@ pub mod txn;
 pub mod upkeep_driver;
 pub mod waiters;
 pub mod wake_up;
-
-#[allow(deprecated)]
-pub use released::*;

@@ -444,18 +444,6 @@ impl ReplicaTable {
         self.all().into_iter().filter_map(follow).collect()
     }
 
-    /// Aborts what is left open in topics that were copies.
-    #[deprecated = "it breaks the atomicity of committed transactions: use \
-         `tools::mirror::Ending`, which resolves them across partitions"]
-    pub fn end_copies(&self) {
-        for slot in self.all() {
-            if slot.lock_for_io().is_ok_and(|p| p.settings().writers == Writers::Nobody) {
-                let now = self.clock.now();
-                self.write_isolated(&slot, move |p| abort_copied(p, now));
-            }
-        }
-    }
-
     /// Makes a change that may append, without hanging on the disk.
     fn write_isolated(
         &self,
@@ -475,6 +463,3 @@ impl ReplicaTable {
         }
     }
 }
-
-#[deprecated = "renamed to `LeadershipChange`"]
-pub type Office = LeadershipChange;

@@ -27,7 +27,6 @@ pub mod partition;
 mod partition_model_test;
 #[cfg(test)]
 mod partition_test;
-mod released;
 pub mod removed_partitions;
 mod runs;
 pub mod session;
@@ -35,6 +34,4 @@ pub mod settings;
 mod stats;
 pub mod table_driver;
 
-#[allow(deprecated)]
-pub use released::*;
 pub use table_driver::SharePartitions;

@@ -372,15 +372,6 @@ impl Tier {
         Ok(())
     }
 
-    /// As `delete_objects`, without a reason.
-    ///
-    /// # Errors
-    /// A request failed.
-    #[deprecated = "use `delete_objects`, which logs why the records go"]
-    pub async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
-        self.delete_objects("unknown", names, Reason::Unstated).await
-    }
-
     /// The partitions that have lists in the bucket.
     pub(crate) async fn listed_partitions(&self) -> Result<BTreeSet<Key>, StoreError> {
         let lists = self.store.list(names::LISTS, &|_| true).await?;

@@ -87,14 +87,3 @@ pub(crate) fn channel_to(
         }
     }
 }
-
-#[deprecated = "renamed to `PeerCheck`"]
-pub type Doorman = PeerCheck;
-
-impl Quorum {
-    #[deprecated = "renamed to `peer_check`"]
-    #[must_use]
-    pub fn doorman(&self) -> &PeerCheck {
-        self.peer_check()
-    }
-}

@@ -354,23 +354,6 @@ impl Page {
         }
     }
 
-    /// As [`post`], with the result in place of the redirect to it.
-    #[deprecated(since = "0.5.0", note = "its result cannot be reloaded")]
-    pub async fn submit(
-        &self,
-        viewer: &Viewer,
-        name: &str,
-        body: &str,
-    ) -> (Answer, Option<Attempt>) {
-        match self.post(viewer, name, body).await {
-            (Reply::Form(answer), attempt) => (answer, attempt),
-            (Reply::Result(at), attempt) => {
-                let (path, query) = at.split_once('?').unwrap_or((&at, ""));
-                (self.answer_for(viewer, path, query).await, attempt)
-            }
-        }
-    }
-
     async fn post(&self, viewer: &Viewer, name: &str, body: &str) -> (Reply, Option<Attempt>) {
         let mut input = Query::parse(body);
         let mut attempt = None;

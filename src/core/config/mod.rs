@@ -30,7 +30,6 @@ pub mod policy;
 pub mod principals;
 pub mod public_url;
 pub mod registry;
-mod released;
 pub mod retention;
 mod roles;
 pub mod sasl;
@@ -46,8 +45,6 @@ pub use keys::{groups::ShareGroupSettings, topics::TopicConfig};
 pub use layers::{ConfigSource, Layers};
 pub use listener::Listener;
 pub use load::{Problem, Problems, Settings, Sources};
-#[allow(deprecated)]
-pub use released::*;
 pub use server::ServerConfig;
 pub use share_group::ShareReset;
 pub use topic::{CompressionType, TimestampType, TopicConfigError};

@@ -50,7 +50,6 @@ use crate::base::{
 
 /// The decision behind a deletion. A `metadata_offset` is that of the image that showed it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Reason {
     #[error("retention.ms={0}")]
@@ -128,8 +127,6 @@ pub enum Reason {
     MetadataSnapshot,
     #[error("the quorum leader has other entries there")]
     QuorumConflict,
-    #[error("a caller of a deprecated function, which states no reason")]
-    Unstated,
 }
 
 /// Shows that a deletion was logged with its reason.

@@ -55,7 +55,6 @@ mod model_test;
 pub mod names;
 pub mod producers;
 mod recovery;
-mod released;
 mod segment;
 pub mod settings;
 
@@ -97,7 +96,5 @@ pub use producers::{
     verification::{Origin, VerificationGuard},
 };
 pub use recovery::opening::{is_postponed, open_or_defer};
-#[allow(deprecated)]
-pub use released::*;
 pub use segment::{rescue::set_sole_replica, scan::Scanner};
 pub use settings::LogConfig;

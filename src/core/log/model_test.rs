@@ -7,6 +7,7 @@ use super::{
     clean::clean_test::{clean, compacting, newest, rows, terms},
     fixture::{append, at, dir, open, read_all, sim, small},
 };
+use crate::log::gate::Reason;
 use crate::{
     base::{Offset, TopicPartition},
     record::{
@@ -131,7 +132,7 @@ impl Model {
             // Where a cleaning has left a hole, the end is in doubt after a restart.
             return;
         }
-        if self.log.truncate_to(offset, at(self.ms)).unwrap() {
+        if self.log.truncate(offset, Reason::LostTail, at(self.ms)).unwrap() {
             self.checkpoint();
         }
         self.batches.truncate(keep);

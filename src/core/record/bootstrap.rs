@@ -377,20 +377,6 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// A first checkpoint with only feature levels.
-#[deprecated = "use `encode_first`"]
-#[must_use]
-pub fn encode_bootstrap(features: &[(String, i16)], now_ms: i64) -> Vec<u8> {
-    encode_first(features, &[], None, now_ms)
-}
-
-/// A first checkpoint with only voters.
-#[deprecated = "use `encode_first`"]
-#[must_use]
-pub fn encode_voters(kraft_version: i16, voters: &[DynamicVoter], now_ms: i64) -> Vec<u8> {
-    encode_first(&[], &[], Some((kraft_version, voters)), now_ms)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

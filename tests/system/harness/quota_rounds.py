@@ -1,4 +1,4 @@
-"""Clients (librdkafka) at full speed against their quotas, for `scripts/client-matrix --quotas`: bytes that
+"""Clients (librdkafka) at full speed against their quotas, for `tests/system/clients/client-matrix --quotas`: bytes that
 they send and receive, and the time of threads that their requests take. A rate of this node that is more than
 5 % from its limit fails; what an Apache Kafka does with the same limits is printed beside it on demand.
 

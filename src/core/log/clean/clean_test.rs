@@ -3,6 +3,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, path::Path, sync::Arc};
 
+use crate::log::gate::Reason;
 use crate::{
     base::{
         Offset,
@@ -414,11 +415,13 @@ fn a_full_disk_ends_it_without_a_trace() {
 fn what_takes_segments_away_aborts_it() {
     type Deed = fn(&mut Log);
     let deeds: [(&str, Deed); 5] = [
-        ("truncation", |log| _ = log.truncate_to(20, at(0)).unwrap()),
-        ("starting over", |log| _ = log.truncate_fully_and_start_at(500, None, at(0)).unwrap()),
+        ("truncation", |log| _ = log.truncate(20, Reason::LostTail, at(0)).unwrap()),
+        ("starting over", |log| {
+            _ = log.truncate_fully(500, None, Reason::LeaderLogStart(500), at(0)).unwrap()
+        }),
         ("deletion of segments", |log| {
             let end = log.active_base(at(0)).unwrap();
-            log.advance_log_start(end, at(0)).unwrap();
+            log.delete_below(end, Reason::DeleteRecords, at(0)).unwrap();
             log.delete_expired(end, at(0)).unwrap().unwrap();
         }),
         ("another policy", |log| log.set_config(Arc::new(small()))),

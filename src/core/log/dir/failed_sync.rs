@@ -111,6 +111,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::log::gate::Reason;
     use crate::{
         base::ports::Fs,
         log::{
@@ -189,7 +190,7 @@ mod tests {
         (0..2).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
         fs.fail_next(Op::Sync, ".log", io::ErrorKind::StorageFull);
 
-        assert!(log.truncate_to(1, at(0)).is_err());
+        assert!(log.truncate(1, Reason::LostTail, at(0)).is_err());
         assert!(log.dir().offline_reason().is_some());
         assert!(has_marker(&fs));
     }

@@ -73,21 +73,6 @@ impl LogDir {
         self.sync_dir(self.path())
     }
 
-    /// Gives the copy of `tp` up: what is on disk of it is removed when `due` has come. `unique`
-    /// is a fresh id.
-    ///
-    /// # Errors
-    /// `Full`, `Io`, `Offline`: the next start finds a future replica.
-    pub fn drop_future(
-        &self,
-        tp: &TopicPartition,
-        unique: Uuid,
-        due: Mono,
-    ) -> Result<(), LogError> {
-        let Some(name) = self.futures().remove(tp) else { return Ok(()) };
-        self.delete_future(tp, &name, unique, Reason::Unstated, due)
-    }
-
     fn delete_future(
         &self,
         tp: &TopicPartition,

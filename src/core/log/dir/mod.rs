@@ -535,15 +535,16 @@ mod tests {
         }
         put(&fs, "/data/replication-offset-checkpoint", "0\n9\n");
         let now = Now { mono: Mono(5), wall_ms: 0 };
-        a.retire(&tp, Fate::Delete, Uuid([1; 16]), 60_000, now).unwrap();
-        a.retire(&tp, Fate::Delete, Uuid([2; 16]), 60_000, now).unwrap();
+        let reason = Reason::TopicDeleted { metadata_offset: 9 };
+        a.delete_log(&tp, reason, Uuid([1; 16]), now.mono.after_ms(60_000)).unwrap();
+        a.delete_log(&tp, reason, Uuid([2; 16]), now.mono.after_ms(60_000)).unwrap();
         assert_eq!(a.next_removal(), now.mono.after_ms(60_000));
         drop(a);
         let (b, state) = open(&fs);
         assert!(state.has_metadata_log && state.high_watermarks.is_empty());
         assert_eq!(state.partitions, []);
         assert_eq!((&state.leftovers[0].tp, state.leftovers[0].fate), (&tp, Fate::Delete));
-        b.remove_leftover(&state.leftovers[0], Mono(1));
+        b.delete_leftover(&state.leftovers[0], Reason::Resumed, Mono(1));
         assert!(!b.remove_some(Mono(0)).unwrap());
         assert_eq!(b.next_removal(), Mono(1));
         assert!(!b.remove_some(Mono(1)).unwrap());

@@ -198,7 +198,8 @@ mod tests {
         drop(put("0.log", 2 * STEP_BYTES + 1));
         drop(put("1.index", 10));
         let read = put("2.log", 3 * STEP_BYTES);
-        dir.schedule(Removal { paths: vec![folder.to_owned()], dirs: true, due: Mono(5) });
+        let permit = crate::log::gate::Reason::Resumed.permit(&"a-0", format_args!("its files"));
+        dir.schedule_dirs(&permit, vec![folder.to_owned()], Mono(5));
         assert!(!dir.remove_some(Mono(4)).unwrap());
         let lens = || -> Vec<u64> {
             fs.read_dir(folder).map_or(Vec::new(), |all| all.iter().map(|e| e.len).collect())

@@ -9,6 +9,7 @@ use std::{
 };
 
 use super::*;
+use crate::log::gate::Reason;
 use crate::{
     base::{
         Offset, TopicPartition,
@@ -244,10 +245,10 @@ fn a_healthy_log_has_no_findings() {
     let (fs, mut log) = replica();
     for cleanly in [false, true, true, false] {
         let start_at = log.borrow().log_start + 29;
-        log.get_mut().advance_log_start(start_at, at(0)).unwrap();
+        log.get_mut().delete_below(start_at, Reason::DeleteRecords, at(0)).unwrap();
         log.get_mut().delete_expired(Offset::MAX, at(0)).unwrap();
         let end = log.borrow().end - 9;
-        log.get_mut().truncate_to(end, at(0)).unwrap();
+        log.get_mut().truncate(end, Reason::LostTail, at(0)).unwrap();
         heal(&log, &[]);
         assert_eq!(
             (log.borrow().corruption(), log.borrow().dir.corrupt_logs().rebuilt_files()),
@@ -271,7 +272,7 @@ fn a_directory_deleted_under_a_running_log_comes_back() {
 #[test]
 fn deleted_records_stay_deleted_without_any_checkpoint() {
     let (fs, log) = replica();
-    log.into_inner().advance_log_start(5, at(0)).unwrap();
+    log.into_inner().delete_below(5, Reason::DeleteRecords, at(0)).unwrap();
     assert_eq!(start(&fs, &small()).borrow().log_start, 5);
 }
 

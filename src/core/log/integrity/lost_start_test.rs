@@ -115,7 +115,7 @@ fn a_start_that_is_interrupted_at_any_step_keeps_the_signs_of_the_loss() {
 #[test]
 fn a_scrub_restores_a_deleted_start_marker() {
     let (fs, log) = replica();
-    log.borrow_mut().advance_log_start(3, at(0)).unwrap();
+    log.borrow_mut().delete_below(3, Reason::DeleteRecords, at(0)).unwrap();
     let marker = Path::new("/data/t-0/vltava-start-0-3");
     fs.remove_file(marker).unwrap();
 

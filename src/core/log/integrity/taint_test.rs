@@ -6,6 +6,7 @@ use super::{
     integrity_test::{Local, assert_whole, edit, fetch, file, heal, replica, start, stop},
     repair,
 };
+use crate::log::gate::Reason;
 use crate::{
     base::ports::Fs,
     log::{
@@ -159,7 +160,7 @@ fn recovery_keeps_no_snapshot_from_behind_a_hole_that_is_gone() {
     flip();
 
     let mut log = start(&fs, &small()).into_inner();
-    log.truncate_to(3, at(0)).unwrap();
+    log.truncate(3, Reason::LostTail, at(0)).unwrap();
     assert_eq!(log.last_stable_offset(3, at(0)).unwrap(), 3);
 }
 
@@ -191,7 +192,7 @@ fn skipping_a_commit_marker_that_no_replay_has_missed_keeps_its_transaction_comm
     }
     // A truncation leaves the summary incomplete, as a hole does.
     append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
-    log.truncate_to(4, at(0)).unwrap();
+    log.truncate(4, Reason::LostTail, at(0)).unwrap();
     for _ in 0..2 {
         append(&mut log, &Batch::of(1, 3000, 0), 0).unwrap();
     }

@@ -339,6 +339,7 @@ mod tests {
     use crate::base::{TopicPartition, Uuid};
     use crate::log::Recovery;
     use crate::log::fixture::{append, at, dir, new_log, open, sim, small};
+    use crate::log::gate::Reason;
     use crate::log::names::Fate;
     use crate::testing::{
         batches::Batch,
@@ -407,7 +408,7 @@ mod tests {
         let fs = sim(1);
         let mut log = filled(&fs, 3);
         let ticket = log.flush_ticket().unwrap().unwrap();
-        log.truncate_to(1, at(0)).unwrap();
+        log.truncate(1, Reason::LostTail, at(0)).unwrap();
         append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
         log.flushed(ticket.sync().unwrap(), at(0));
         assert!(log.flushed_offset() <= 1);
@@ -473,7 +474,8 @@ mod tests {
         let ticket = log.flush_ticket_closed().unwrap().unwrap();
         let dir = Arc::clone(log.dir());
         drop(log);
-        dir.retire(&TopicPartition::new("t", 0), Fate::Delete, Uuid([3; 16]), 0, at(0)).unwrap();
+        let reason = Reason::TopicDeleted { metadata_offset: 9 };
+        dir.delete_log(&TopicPartition::new("t", 0), reason, Uuid([3; 16]), at(0).mono).unwrap();
         ticket.sync().unwrap();
         assert_eq!(dir.offline_reason(), None);
         fs.remove_dir_all(dir.path()).unwrap();

@@ -280,10 +280,14 @@ mod tests {
         let fs = sim(1);
         let mut log = new_log(&fs, &small());
         fs.fill_disk();
-        assert!(log.truncate_fully_and_start_at(40, None, at(0)).unwrap_err().is_retriable());
+        assert!(
+            log.truncate_fully(40, None, Reason::LeaderLogStart(40), at(0))
+                .unwrap_err()
+                .is_retriable()
+        );
         assert_eq!((log.log_end_offset(), log.flushed_offset()), (0, 0), "not there yet");
         fs.free_disk();
-        log.truncate_fully_and_start_at(40, None, at(0)).unwrap();
+        log.truncate_fully(40, None, Reason::LeaderLogStart(40), at(0)).unwrap();
         assert_eq!(log.flushed_offset(), 40);
         let fs = fs.crash();
         let unclean = Recovery::Unclean { recovery_point: 0 };
@@ -295,7 +299,7 @@ mod tests {
         for has_files in [false, true] {
             let fs = sim(1);
             let mut log = if has_files { filled(&fs, &small()) } else { new_log(&fs, &small()) };
-            log.truncate_fully_and_start_at(100, Some(103), at(0)).unwrap();
+            log.truncate_fully(100, Some(103), Reason::LeaderLogStart(100), at(0)).unwrap();
             log.append_follower(&Batch::of(8, 1, 0).at(100, 9).bytes(), 9, at(0)).unwrap();
 
             let unclean = Recovery::Unclean { recovery_point: 0 };
@@ -309,10 +313,10 @@ mod tests {
         for changes in 1.. {
             let fs = sim(1);
             let mut log = filled(&fs, &small());
-            log.truncate_fully_and_start_at(103, None, at(0)).unwrap();
+            log.truncate_fully(103, None, Reason::LeaderLogStart(103), at(0)).unwrap();
 
             fs.keep_after(changes);
-            log.truncate_fully_and_start_at(100, Some(103), at(0)).unwrap();
+            log.truncate_fully(100, Some(103), Reason::LeaderLogStart(100), at(0)).unwrap();
             let Some(left) = fs.kept() else { break };
 
             let log = open(&dir(&left), &small(), Recovery::Unclean { recovery_point: 0 }).unwrap();
@@ -327,8 +331,8 @@ mod tests {
         let all = read_all(&mut log, 0, 9999);
         log.flush(at(0)).unwrap();
         assert_eq!(log.checkpoint_recovery_point(), 13);
-        assert!(!log.truncate_to(14, at(0)).unwrap());
-        assert!(log.truncate_to(9, at(0)).unwrap(), "the checkpoint says 13");
+        assert!(!log.truncate(14, Reason::LostTail, at(0)).unwrap());
+        assert!(log.truncate(9, Reason::LostTail, at(0)).unwrap(), "the checkpoint says 13");
         assert_eq!((log.log_end_offset(), log.recovery_point()), (8, 8));
         assert_eq!(read_all(&mut log, 0, 9999), all[..4]);
         assert_eq!(log.latest_epoch(at(0)).unwrap(), Some(3));
@@ -343,11 +347,11 @@ mod tests {
     fn starting_over_keeps_the_position() {
         let fs = sim(1);
         let mut log = filled(&fs, &small());
-        log.truncate_fully_and_start_at(100, Some(103), at(0)).unwrap();
+        log.truncate_fully(100, Some(103), Reason::LeaderLogStart(100), at(0)).unwrap();
         assert_eq!((log.log_start_offset(), log.log_end_offset(), log.size()), (103, 100, 0));
         log.append_follower(&Batch::of(8, 1, 0).at(100, 9).bytes(), 9, at(0)).unwrap();
         assert_eq!(log.read(104, 108, 999, true, at(0)).unwrap().base_offset, 100);
-        log.truncate_fully_and_start_at(200, None, at(0)).unwrap();
+        log.truncate_fully(200, None, Reason::LeaderLogStart(200), at(0)).unwrap();
         log.flush(at(0)).unwrap();
         drop(log);
         let log = open(&dir(&fs.crash()), &small(), Recovery::Unclean { recovery_point: 0 });
@@ -412,9 +416,9 @@ mod tests {
     fn records_are_deleted_by_raising_the_start() {
         let fs = sim(1);
         let mut log = filled(&fs, &small());
-        assert!(log.advance_log_start(5, at(0)).unwrap());
-        assert!(!log.advance_log_start(4, at(0)).unwrap());
-        assert!(log.advance_log_start(15, at(0)).is_err());
+        assert!(log.delete_below(5, Reason::DeleteRecords, at(0)).unwrap());
+        assert!(!log.delete_below(4, Reason::DeleteRecords, at(0)).unwrap());
+        assert!(log.delete_below(15, Reason::DeleteRecords, at(0)).is_err());
         assert_eq!(log.log_start_to_checkpoint(), Some(5));
         assert_eq!(log.read(5, 14, 1, true, at(0)).unwrap().base_offset, 4);
         let gone = log.delete_expired(14, at(0)).unwrap().unwrap();

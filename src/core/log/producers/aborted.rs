@@ -179,6 +179,7 @@ impl Log {
 mod tests {
     use std::collections::BTreeMap;
 
+    use crate::log::gate::Reason;
     use crate::{
         log::fixture::{append, at, new_log, sim, small},
         testing::{batches::Batch, clock::Seeded},
@@ -207,7 +208,7 @@ mod tests {
                     }
                     (6, _) => {
                         let to = (end - seeded.below(12) as i64).max(0);
-                        log.truncate_to(to, at(0)).unwrap();
+                        log.truncate(to, Reason::LostTail, at(0)).unwrap();
                         txns.retain(|_, txn| txn.0 < to);
                         txns.values_mut().for_each(|txn| _ = txn.1.take_if(|ended| ended.0 >= to));
                     }

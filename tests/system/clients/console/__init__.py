@@ -1,1 +1,1 @@
-"""Parts of the test of the web console (`scripts/page`)."""
+"""Parts of the test of the web console (`tests/system/clients/page`)."""

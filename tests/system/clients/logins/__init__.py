@@ -1,1 +1,1 @@
-"""Every client by every way to log in: `scripts/client-matrix --security`."""
+"""Every client by every way to log in: `tests/system/clients/client-matrix --security`."""

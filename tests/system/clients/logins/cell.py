@@ -1,5 +1,5 @@
 """What the legs in Python share: the cells that they are given, and the lines that
-`scripts/client-matrix --security` reads:
+`tests/system/clients/client-matrix --security` reads:
 `RESULT <tab> cell <tab> ok|partly|fail|unsupported <tab> detail <tab> seconds`.
 Partly: records go in and out, and who is refused is not told so by the client."""
 import json

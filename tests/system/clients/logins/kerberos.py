@@ -1,4 +1,4 @@
-"""`scripts/client-matrix --kerberos`: clients log in by Kerberos (GSSAPI), Java's and librdkafka: tickets of a KDC of MIT Kerberos, which is started
+"""`tests/system/clients/client-matrix --kerberos`: clients log in by Kerberos (GSSAPI), Java's and librdkafka: tickets of a KDC of MIT Kerberos, which is started
 here, let them in; those that must not are refused, and the node's log says why.
 
 Debian's packages are installed where they are missing. The program is $NODE_BINARY, or the newest build.

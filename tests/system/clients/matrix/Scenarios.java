@@ -1,5 +1,5 @@
 // The Java kafka-clients leg. Arguments: BOOTSTRAP PREFIX [SCENARIO...]; prints RESULT lines (see
-// scenario.py). Compiled by scripts/client-matrix against the jars that scripts/peer resolves.
+// scenario.py). Compiled by tests/system/clients/client-matrix against the jars that scripts/peer resolves.
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;

@@ -20,7 +20,7 @@ import org.apache.kafka.streams.kstream.StreamJoined;
 import org.apache.kafka.streams.state.QueryableStoreTypes;
 
 /**
- * One instance of a Kafka Streams application, for `scripts/streams-rounds`: counts the numbers of `left` by
+ * One instance of a Kafka Streams application, for `tests/system/faults/streams-rounds`: counts the numbers of `left` by
  * their rest to 20 into `counts`, and joins `left` with `right` by the number into `joined`.
  * With the setting `topology=bank` it posts transfers instead.
  *

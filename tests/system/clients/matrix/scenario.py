@@ -1,5 +1,5 @@
 """What the two Python clients share: the list of scenarios, how one is run, and the lines that
-`scripts/client-matrix` reads: `RESULT <tab> scenario <tab> ok|fail|unsupported <tab> detail`."""
+`tests/system/clients/client-matrix` reads: `RESULT <tab> scenario <tab> ok|fail|unsupported <tab> detail`."""
 import os
 import sys
 import time

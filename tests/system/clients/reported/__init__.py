@@ -1,5 +1,5 @@
 """Public reports of people who ran Kafka, each as a short scenario with what must come out. One file a
-theme; `scripts/reports` runs them."""
+theme; `tests/system/clients/reports` runs them."""
 from typing import Callable, NamedTuple
 
 from harness.node import NotRun  # noqa: F401  (scenarios raise it)

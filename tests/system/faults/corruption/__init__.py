@@ -1,1 +1,1 @@
-"""The parts of `scripts/corruption-rounds`: the matrix, the workload and one round."""
+"""The parts of `tests/system/faults/corruption-rounds`: the matrix, the workload and one round."""

@@ -127,7 +127,7 @@ fn a_followers_batches_are_journaled() {
 fn truncated_records_do_not_come_back() {
     let fs = sim(1);
     let mut log = journaled(&fs);
-    log.truncate(3, Reason::Unstated, at(0)).unwrap();
+    log.truncate(3, Reason::LostTail, at(0)).unwrap();
     for _ in 0..4 {
         assert_survives(&fs, &batches(&mut log));
         produce(&mut log, 40);
@@ -165,7 +165,7 @@ fn an_outdated_journal_changes_nothing() {
         |log| produce(log, 7),
         |log| log.roll(3, at(0)).unwrap(),
         |log| {
-            log.truncate(0, Reason::Unstated, at(0)).unwrap();
+            log.truncate(0, Reason::LostTail, at(0)).unwrap();
             [901, 900].into_iter().for_each(|bytes| produce(log, bytes));
         },
     ];
@@ -175,7 +175,7 @@ fn an_outdated_journal_changes_nothing() {
         let path = Path::new("/data").join(FILES[0]);
         let outdated = fs.read(&path, 1 << 20).unwrap();
         let mut log = recover(&fs);
-        log.truncate(3, Reason::Unstated, at(0)).unwrap();
+        log.truncate(3, Reason::LostTail, at(0)).unwrap();
         rewrite(&mut log);
         drop(log);
         let expected = fs.read(Path::new(SEGMENT), 1 << 20).unwrap();
@@ -338,7 +338,7 @@ fn a_power_cut_leaves_no_torn_snapshot_behind() {
 fn deleted_records_stay_deleted() {
     let fs = sim(1);
     let mut log = journaled(&fs);
-    log.advance_log_start(4, at(0)).unwrap();
+    log.delete_below(4, Reason::DeleteRecords, at(0)).unwrap();
     (0..10).for_each(|_| assert_eq!(recover(&fs.crash()).log_start_offset(), 4));
 }
 
