@@ -28,10 +28,9 @@ use crate::{
     sched::memory::Plan,
     server::{Broker, context},
     tier::{
-        Settings, Tier,
+        Settings, Tier, TierError,
         backup_driver::{backup_of, inherited_retention, set_decryption_keys, stamped},
         configure_backup, limit_transfers,
-        owner_driver::WAITING,
     },
 };
 
@@ -204,7 +203,7 @@ async fn upload_changes(
     broker: &Arc<Broker>,
     tier: &Tier,
     uploaded: &mut Uploaded,
-) -> Result<(), String> {
+) -> Result<(), TierError> {
     // Without a token the bucket may hold the backups that this cluster is about to be restored
     // from.
     let image = broker.image();
@@ -270,7 +269,7 @@ async fn back_up(broker: Arc<Broker>, tier: Arc<Tier>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         let done = upload_changes(&broker, &tier, &mut uploaded).await;
-        let failure = done.err().filter(|why| why != WAITING);
+        let failure = done.err().filter(|e| !e.is_waiting());
         tier.backups.count(failure.is_none().then_some(0));
         let failure = failure.map(|why| format!("failed to upload the metadata or offsets: {why}"));
         let before = std::mem::replace(&mut tier.round_failures.lock()[1], failure.clone());

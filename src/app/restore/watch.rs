@@ -11,7 +11,7 @@ use crate::{
     metadata::backup::{Restore, Stage},
     net::{resolver, steps},
     pb::backup::{Change, Order, Report, Status, change, order},
-    tier::{SKIP_DEFECTS, owner_driver::WAITING},
+    tier::{NotOwner, SKIP_DEFECTS},
     tools::output,
     wire::{
         api::metadata::DescribeClusterBroker,
@@ -89,9 +89,10 @@ pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report
     }
     let (broker, state) = chosen.ok_or(failure)?;
     let address = address(&broker).map_err(text)?;
-    // Version 0.5.0 reports this only as a note.
-    if matches!(kind, order::Kind::Now(_)) && state.notes.iter().any(|note| note == WAITING) {
-        output::note(WAITING);
+    // The response has no field for this wait, so its note is picked from the others.
+    let waiting = NotOwner::Waiting.to_string();
+    if matches!(kind, order::Kind::Now(_)) && state.notes.contains(&waiting) {
+        output::note(&waiting);
     }
 
     // The broker holds each poll, which the client would report as a broker that does not respond.

@@ -23,7 +23,7 @@ use crate::{
         Uploaded, prepared::Outcome, request::Step, response::Kind,
     },
     replica::{partition::backup::Start, table::ReplicaTable},
-    tier::owner_driver::WAITING,
+    tier::NotOwner,
 };
 
 /// The name under which [`Prepare::key_check`] is sealed.
@@ -162,12 +162,13 @@ impl Service {
             let owned = async {
                 loop {
                     match self.tier.check_owner(self.host.image().tiers()).await {
-                        Err(why) if why == WAITING => sleep(READY_POLL).await,
+                        Err(NotOwner::Waiting) => sleep(READY_POLL).await,
                         checked => return checked,
                     }
                 }
             };
-            return timeout(READY_TIMEOUT, owned).await.map_err(|_| WAITING)?.map(|()| None);
+            let checked = timeout(READY_TIMEOUT, owned).await.unwrap_or(Err(NotOwner::Waiting));
+            return checked.map(|()| None).map_err(|e| e.to_string());
         };
         let source = Source { number: prepare.number.saturating_sub(1), hash: Some(hash) };
         if let Some(point) = self.newest().filter(|point| point.source() == source) {

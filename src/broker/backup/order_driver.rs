@@ -213,7 +213,7 @@ impl Service {
     async fn expire(self: &Arc<Self>, order: Expire) -> Result<Report, String> {
         let image = self.host.image();
         let bucket = Bucket(&self.tier);
-        self.tier.check_deleter(image.tiers()).await?;
+        self.tier.check_deleter(image.tiers()).await.map_err(text)?;
         if Backups::of(image.tiers()).state().is_none() {
             return Err("this cluster has no restore points".to_owned());
         }
@@ -305,7 +305,7 @@ impl Service {
             bucket.delete_marker().await.map_err(text)?;
         }
         let is_recorded = bucket.put_expired(expired).await.is_ok();
-        let Swept { objects, .. } = self.sweep(keep).await?;
+        let Swept { objects, .. } = self.sweep(keep).await.map_err(text)?;
         // A full store takes an object only after the deletion.
         if !is_recorded && let Err(why) = bucket.put_expired(expired).await {
             report.lines.push(format!(

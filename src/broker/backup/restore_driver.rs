@@ -42,8 +42,9 @@ use crate::{
     },
     replica::partition::{Partition, restore::restore_pause},
     tier::{
+        NotOwner,
         names::{Folder, sequence_of},
-        owner_driver::{Owner, WAITING},
+        owner_driver::Owner,
         ownership::{Standing, Token},
     },
 };
@@ -183,8 +184,8 @@ impl Service {
             return Ok(false);
         }
         match self.tier.check_owner(image.tiers()).await {
-            Err(why) if why != WAITING => Err(why),
-            _ => Ok(true),
+            Err(NotOwner::Denied(why)) => Err(why),
+            Ok(()) | Err(NotOwner::Waiting) => Ok(true),
         }
     }
 

@@ -34,7 +34,7 @@ use crate::{
     pb::tier::Backup,
     replica::{partition::backup::Saved, table::ReplicaTable},
     tier::{
-        Tier, backup_driver::ReadError, hold::Kept, owner_driver::WAITING, points_driver::Points,
+        NotOwner, Tier, TierError, backup_driver::ReadError, hold::Kept, points_driver::Points,
     },
 };
 
@@ -464,7 +464,7 @@ impl Service {
                 self.note_failure(None);
                 return None;
             }
-            Err(WriteError::NotOwner(why)) if why == WAITING => {
+            Err(WriteError::NotOwner(NotOwner::Waiting)) => {
                 sleep(RETRY_PAUSE / 4).await;
                 return failed_at;
             }
@@ -512,7 +512,7 @@ impl Service {
             };
             let may_pass = match &error {
                 WriteError::Round(RoundError::Busy(_)) | WriteError::Overtaken(_) => true,
-                WriteError::NotOwner(why) => why == WAITING && occasion != Occasion::Shutdown,
+                WriteError::NotOwner(NotOwner::Waiting) => occasion != Occasion::Shutdown,
                 _ => false,
             };
             if !may_pass || asked.after(limit) <= self.now().mono {
@@ -523,7 +523,7 @@ impl Service {
         }
     }
 
-    async fn do_chores(&self, chores: &mut Chores) -> Result<(), String> {
+    async fn do_chores(&self, chores: &mut Chores) -> Result<(), TierError> {
         let image = self.host.image();
         let backups = Backups::of(image.tiers());
         if backups.state().is_none() || backups.is_incomplete() || self.tier.is_read_only() {
@@ -534,7 +534,7 @@ impl Service {
             self.refresh().await.map_err(|e| e.to_string())?;
         }
 
-        let kept = self.update_kept(chores).await.map_err(|e| e.to_string());
+        let kept = self.update_kept(chores).await.map_err(TierError::from);
         let is_own = |point: &Arc<Point>| {
             let round = self.session.lock().as_ref().map(|session| session.round);
             (point.header.writer, Some(point.header.round)) == (self.table.node_id.0, round)
@@ -548,7 +548,8 @@ impl Service {
     async fn run_chores(&self) {
         let mut chores = Chores::default();
         loop {
-            let failure = self.do_chores(&mut chores).await.err().filter(|why| why != WAITING);
+            let failure = self.do_chores(&mut chores).await.err().filter(|e| !e.is_waiting());
+            let failure = failure.map(|e| e.to_string());
             let pause = if failure.is_some() { CHORES_RETRY } else { CHORES_EVERY };
             let before = std::mem::replace(&mut self.memory.lock().chores_failure, failure.clone());
             if let Some(why) = failure.filter(|_| before.is_none()) {

@@ -24,7 +24,7 @@ use crate::{
     base::{NodeId, Uuid},
     metadata::BrokerRegistration,
     pb::backup::request::Step,
-    tier::owner_driver::{NotOwner, WAITING},
+    tier::NotOwner,
 };
 
 const POINT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -112,7 +112,7 @@ impl Service {
         let mut is_logged = false;
         loop {
             let image = self.host.image();
-            let owned = timeout(PEER_TIMEOUT, self.tier.verify_owner(image.tiers())).await;
+            let owned = timeout(PEER_TIMEOUT, self.tier.check_owner(image.tiers())).await;
             if !matches!(owned, Ok(Err(NotOwner::Waiting))) {
                 return;
             }
@@ -122,7 +122,7 @@ impl Service {
             }
 
             if !std::mem::replace(&mut is_logged, true) {
-                tracing::info!("Delaying the shutdown for a restore point: {WAITING}");
+                tracing::info!("Delaying the shutdown for a restore point: {}", NotOwner::Waiting);
             }
             sleep(OWNERSHIP_POLL).await;
         }

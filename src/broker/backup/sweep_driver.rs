@@ -22,7 +22,9 @@ use crate::{
     metadata::{backup::Backups, tiers::Key},
     net::bucket::StoreError,
     pb::backup::{Link, Partition},
-    tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
+    tier::{
+        TierError, backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted,
+    },
 };
 
 /// Partitions that are looked at together.
@@ -200,7 +202,7 @@ impl Service {
     }
 
     /// Deletes the points that `keep` leaves out, and what only they name.
-    pub(super) async fn sweep(&self, keep: Keep) -> Result<Swept, String> {
+    pub(super) async fn sweep(&self, keep: Keep) -> Result<Swept, TierError> {
         let store = &self.tier.store;
         let (mut sweep, mut effect) = Sweep::start(keep);
         loop {
@@ -217,7 +219,7 @@ impl Service {
                         .await
                         .map(|()| Input::Deleted)
                 }
-                Effect::End(result) => return result.map_err(|e| e.to_string()),
+                Effect::End(result) => return Ok(result?),
             };
             effect = sweep.step(input.unwrap_or_else(Input::Failed));
         }
@@ -251,7 +253,7 @@ impl Service {
         &self,
         point: &Point,
         chores: &mut Chores,
-    ) -> Result<(), String> {
+    ) -> Result<(), TierError> {
         let now = self.now().mono;
         let every_ms = self.host.settings().interval_ms().saturating_mul(AUDIT_INTERVALS);
         let is_due = chores.audited.is_none_or(|at| at.after_ms(every_ms.min(AUDIT_MS_MAX)) <= now);
@@ -270,7 +272,7 @@ impl Service {
         match audited {
             // It has expired meanwhile.
             Err(StoreError::Missing(_)) => Ok(()),
-            audited => audited.map_err(|e| e.to_string()),
+            audited => Ok(audited?),
         }
     }
 

@@ -31,10 +31,9 @@ use crate::{
     pb::tier::{Epoch, Segment},
     record::batch::{BatchHeader, batches},
     tier::{
-        Edit, Tier,
+        Edit, NotOwner, Tier,
         build::{Builder, CHUNK_BYTES, Facts},
         names::{Folder, INDEXES, LOG, MANIFEST},
-        owner_driver::NotOwner,
         ownership::{Standing, Token},
     },
 };
@@ -162,7 +161,7 @@ impl<'a> TierSink<'a> {
         facts.snapshot = self.producers.snapshot(now_ms, expiration_ms);
         let epochs = facts.epochs.clone();
 
-        tier.check_owner(service.host.image().tiers()).await?;
+        tier.check_owner(service.host.image().tiers()).await.map_err(text)?;
         let folder = Folder::of(key, &self.head);
         let edit = Edit::of(tier, folder.clone(), &self.head, leader_epoch).await;
         let mut edit = edit.map_err(text)?;
@@ -241,7 +240,7 @@ impl Service {
     /// `false` if the bucket is another cluster's, and an error if only this attempt has failed.
     async fn may_upload(&self) -> Result<bool, String> {
         let image = self.host.image();
-        let why = match self.tier.verify_owner(image.tiers()).await {
+        let why = match self.tier.check_owner(image.tiers()).await {
             Ok(()) => return Ok(true),
             Err(NotOwner::Denied(why)) => why,
             Err(waiting @ NotOwner::Waiting) => return Err(waiting.to_string()),

@@ -27,9 +27,7 @@ use crate::{
         Change, Empty, Header, Leadership, Prepare, Request, Upload, change, request::Step,
         response::Kind,
     },
-    tier::{
-        backup_driver::ReadError, keeper_driver::awaits_token_for_points, owner_driver::NotOwner,
-    },
+    tier::{NotOwner, backup_driver::ReadError, keeper_driver::awaits_token_for_points},
 };
 
 /// Below the time after which a broker leaves a silent round.
@@ -54,8 +52,8 @@ pub(super) enum WriteError {
     NotEnabled,
     #[error("a restore of this cluster is unfinished, or was aborted: see `vltava backup status`")]
     Incomplete,
-    #[error("{0}")]
-    NotOwner(String),
+    #[error(transparent)]
+    NotOwner(NotOwner),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
@@ -180,7 +178,7 @@ impl Service {
     async fn await_token_for_points(&self) {
         loop {
             let image = self.host.image();
-            match self.tier.verify_owner(image.tiers()).await {
+            match self.tier.check_owner(image.tiers()).await {
                 Ok(()) if awaits_token_for_points(image.tiers()) => {}
                 Err(NotOwner::Waiting) => {}
                 Ok(()) | Err(NotOwner::Denied(_)) => return,

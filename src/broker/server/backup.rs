@@ -299,7 +299,9 @@ impl Host for OfBroker {
         use crate::replica::tiered::Host as _;
 
         let driver = self.broker.tier_driver(&self.tier);
-        Box::pin(async move { driver.commit(key, epoch, previous, Some(head)).await })
+        Box::pin(async move {
+            driver.commit(key, epoch, previous, Some(head)).await.map_err(|e| e.to_string())
+        })
     }
 
     fn submit(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {

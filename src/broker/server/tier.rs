@@ -31,10 +31,9 @@ use crate::{
         order_driver::{NEEDS_DISCARD, Order},
     },
     tier::{
-        Tier,
+        NotOwner, Tier,
         hold::MAY_BE_IN_POINTS,
         keeper_driver::{Claim, Keeper},
-        owner_driver::WAITING,
     },
     wire::tier::{TierRequest, TierResponse, TieredTopic, action},
 };
@@ -193,7 +192,7 @@ async fn clean_unknown_topics(
     if !is_janitor(&broker.image(), broker.node_id) {
         return Ok(response);
     }
-    tier.check_deleter(broker.image().tiers()).await?;
+    tier.check_deleter(broker.image().tiers()).await.map_err(|e| e.to_string())?;
     let mut keys = headless(broker, tier).await?;
     keys.retain(|key| is_gone(&broker.image(), *key));
     if let Some(service) = Service::of(&broker.replicas) {
@@ -260,11 +259,14 @@ async fn check(
             Ok(())
         };
     }
-    let owned = tier.check_owner(image.tiers()).await;
-    if owned.as_ref().is_err_and(|why| why == WAITING) {
-        response.notes.push(WAITING.to_owned());
-    }
-    let owned = owned.or_else(|why| if why == WAITING { Ok(()) } else { Err(why) });
+    let owned = match tier.check_owner(image.tiers()).await {
+        Ok(()) => Ok(()),
+        Err(waiting @ NotOwner::Waiting) => {
+            response.notes.push(waiting.to_string());
+            Ok(())
+        }
+        Err(NotOwner::Denied(why)) => Err(why),
+    };
     response.is_owner = owned.is_ok() && image.tiers().owner().is_some();
     let nonce = &request.nonce;
     if probes && !nonce.is_empty() && !request.execute {

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
-    Tier,
+    NotOwner, Tier, TierError,
     backup_driver::ReadError,
     keeper::{Action, Effect, Event, Step, Terms},
     names::Folder,
@@ -50,23 +50,21 @@ fn text(error: impl ToString) -> String {
 }
 
 /// Sends a command whose reply has no results. After an error it may have taken effect.
-pub(crate) async fn submit(client: &ControllerClient, command: Command) -> Result<(), String> {
+pub(crate) async fn submit(client: &ControllerClient, command: Command) -> Result<(), TierError> {
     let reply = client.submit(command, COMMIT_TIMEOUT).await;
     let reply = reply.map_err(|e| format!("no response from the controller: {e}"))?;
-    match i16::try_from(reply.error).map_or(ErrorCode::UnknownServerError, ErrorCode::from_code) {
+    let code =
+        i16::try_from(reply.error).map_or(ErrorCode::UnknownServerError, ErrorCode::from_code);
+    check_reply(code, &reply.error_message.unwrap_or_default())
+}
+
+fn check_reply(code: ErrorCode, message: &str) -> Result<(), TierError> {
+    let rejection = || format!("the controller responded with {code} {message}");
+    match code {
         ErrorCode::None => Ok(()),
-        code => Err(format!("{} {}", rejection(code), reply.error_message.unwrap_or_default())),
+        ErrorCode::InvalidUpdateVersion => Err(TierError::Conflict(rejection())),
+        _ => Err(TierError::Failed(rejection())),
     }
-}
-
-fn rejection(code: ErrorCode) -> String {
-    format!("the controller responded with {code}")
-}
-
-/// Whether [`submit`] failed because another change came first. The released traits that pass its
-/// error on carry only text.
-pub(crate) fn is_conflict(why: &str) -> bool {
-    why.starts_with(&rejection(ErrorCode::InvalidUpdateVersion))
 }
 
 /// Points are active before the cluster has claimed its bucket, so that alone says nothing.
@@ -159,7 +157,7 @@ pub trait Metadata: Sync {
     fn image(&self) -> Arc<Image>;
 
     /// After an error the command may have taken effect.
-    fn submit(&self, command: Command) -> BoxFuture<'_, Result<(), String>>;
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<(), TierError>>;
 }
 
 impl Metadata for ControllerClient {
@@ -167,20 +165,9 @@ impl Metadata for ControllerClient {
         self.source().image()
     }
 
-    fn submit(&self, command: Command) -> BoxFuture<'_, Result<(), String>> {
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<(), TierError>> {
         Box::pin(submit(self, command))
     }
-}
-
-/// Why the ownership was not renewed.
-#[derive(Debug, thiserror::Error)]
-enum KeeperError {
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error("{0}")]
-    Controller(String),
-    #[error("{0}")]
-    NotOwner(String),
 }
 
 /// A broker's part in the ownership.
@@ -226,38 +213,35 @@ impl Keeper<'_> {
         self.tier.broker_epoch.get().map_or(-1, |epoch| *epoch.borrow())
     }
 
-    async fn commit(&self, image: &Image, token: Token<'_>) -> Result<(), KeeperError> {
+    async fn commit(&self, image: &Image, token: Token<'_>) -> Result<(), TierError> {
         let change = pb::ChangeBucketOwner {
             broker_id: self.node.0,
             broker_epoch: self.epoch(),
             previous: image.tiers().owner().map(ToString::to_string).unwrap_or_default(),
             token: token.to_string(),
         };
-        self.metadata
-            .submit(Command::ChangeBucketOwner(change))
-            .await
-            .map_err(KeeperError::Controller)
+        self.metadata.submit(Command::ChangeBucketOwner(change)).await
     }
 
-    async fn beat(&self, token: Token<'_>) -> Result<(), KeeperError> {
+    async fn beat(&self, token: Token<'_>) -> Result<(), TierError> {
         let content = heartbeat(&token.to_string(), self.period_ms(), self.tier.entropy.uuid());
-        self.tier.store.put(HEARTBEAT, content).await.map_err(KeeperError::Store)
+        self.tier.store.put(HEARTBEAT, content).await.map_err(TierError::from)
     }
 
     /// Creates the object of a committed `token`, which succeeds `previous`.
-    async fn publish(&self, token: Token<'_>, previous: Option<&Owner>) -> Result<(), KeeperError> {
+    async fn publish(&self, token: Token<'_>, previous: Option<&Owner>) -> Result<(), TierError> {
         let Tier { store, settings, .. } = self.tier;
         let content = format!("{token} {}\n", settings.cluster_id);
         store.create(&owner_name(token.generation), content.into()).await?;
         let newest = self.tier.newest_owner().await?;
         if standing(token, newest.as_ref()) != Standing::Owner {
-            return Err(KeeperError::NotOwner(self.tier.refusal(token, newest.as_ref()).await));
+            return Err(NotOwner::Denied(self.tier.refusal(token, newest.as_ref()).await).into());
         }
         self.beat(token).await?;
         // One object of each lineage stays, so that a former owner is known as one.
         match previous.filter(|owner| Token::parse(&owner.token).lineage == token.lineage) {
             Some(owner) => {
-                store.delete(vec![owner_name(owner.generation)]).await.map_err(KeeperError::Store)
+                store.delete(vec![owner_name(owner.generation)]).await.map_err(TierError::from)
             }
             None => Ok(()),
         }
@@ -271,7 +255,7 @@ impl Keeper<'_> {
         old: Token<'_>,
         newest: Option<&Owner>,
         succeeded: Option<Token<'_>>,
-    ) -> Result<(), KeeperError> {
+    ) -> Result<(), TierError> {
         let unique = self.tier.entropy.uuid();
         let id = succeeded.map_or_else(|| unique.to_string(), |last| last.successor_id(unique));
         let generation = newest.map_or(0, |owner| owner.generation) + 1;
@@ -298,7 +282,7 @@ impl Keeper<'_> {
     }
 
     /// Returns the milliseconds until the next step.
-    async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, KeeperError> {
+    async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, TierError> {
         let (tier, period_ms) = (self.tier, self.period_ms());
         let terms = Terms {
             token,
@@ -334,7 +318,7 @@ impl Keeper<'_> {
         image: &Image,
         token: Token<'_>,
         newest: Option<&Owner>,
-    ) -> Result<i64, KeeperError> {
+    ) -> Result<i64, TierError> {
         match action {
             Action::Wait(ms) => return Ok(ms),
             Action::Disown(state) => {
@@ -522,7 +506,7 @@ impl Keeper<'_> {
         let lineage = tier.entropy.uuid().to_string();
         match self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await {
             // The keeper's watch ends with this one, and it has replaced the token first.
-            Err(KeeperError::Controller(why)) if is_conflict(&why) => return Ok(Claim::Watching),
+            Err(TierError::Conflict(_)) => return Ok(Claim::Watching),
             rotated => rotated.map_err(text)?,
         }
         tracing::warn!("An operator has claimed {url} for this cluster");
@@ -530,5 +514,19 @@ impl Keeper<'_> {
             "This cluster now owns {url}. Run `vltava doctor`: it names the partitions to which \
              another cluster has uploaded."
         )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_error_code_makes_a_conflict() {
+        let conflict = check_reply(ErrorCode::InvalidUpdateVersion, "").unwrap_err();
+        assert!(matches!(conflict, TierError::Conflict(_)));
+
+        let other = check_reply(ErrorCode::InvalidRequest, &conflict.to_string());
+        assert!(matches!(other, Err(TierError::Failed(_))));
     }
 }

@@ -48,6 +48,7 @@ mod cache;
 pub(crate) mod disk_driver;
 mod driver;
 mod edit_driver;
+mod error;
 mod failures;
 pub mod foreign;
 pub(crate) mod hold;
@@ -70,6 +71,7 @@ pub(crate) use self::read_driver::Aborts;
 pub use self::{
     driver::{Counter, Settings, Tier, limit_transfers},
     edit_driver::Edit,
+    error::{NotOwner, TierError},
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
     points_driver::configure_backup,

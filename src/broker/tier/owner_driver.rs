@@ -2,7 +2,7 @@
 //! `ownership`.
 
 use super::{
-    Tier,
+    NotOwner, Tier,
     names::WriterTag,
     ownership::{Standing, Token, TokenState},
 };
@@ -21,19 +21,6 @@ const PENDING_MS_MAX: i64 = 15_000;
 /// A committed token reaches every broker within this time.
 const APPLY_MS_MAX: i64 = 5000;
 const PENDING_CHECK_LASTS_MS: i64 = 100;
-/// What a check says that will pass by itself.
-pub const WAITING: &str = "uploads wait until it is certain that no copy of this cluster is using \
-                           the bucket, which takes about 30 s after a restart of all brokers";
-
-/// Why this broker may not write to the bucket.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NotOwner {
-    /// The check will pass by itself.
-    #[error("{}", WAITING)]
-    Waiting,
-    #[error("{0}")]
-    Denied(String),
-}
 
 /// The last check.
 #[derive(Debug)]
@@ -261,12 +248,7 @@ impl Tier {
     ///
     /// # Errors
     /// Why not.
-    pub async fn check_owner(&self, tiers: &Tiers) -> Result<(), String> {
-        self.verify_owner(tiers).await.map_err(|e| e.to_string())
-    }
-
-    /// As [`Self::check_owner`], whose released signature has only text.
-    pub(crate) async fn verify_owner(&self, tiers: &Tiers) -> Result<(), NotOwner> {
+    pub async fn check_owner(&self, tiers: &Tiers) -> Result<(), NotOwner> {
         match self.check(tiers).await? {
             (Standing::Owner, _) => Ok(()),
             (_, false) => Err(NotOwner::Waiting),
@@ -276,10 +258,10 @@ impl Tier {
 
     /// Whether it may delete. A full store rejects the object of a new token too, and only
     /// deletions end that.
-    pub(crate) async fn check_deleter(&self, tiers: &Tiers) -> Result<(), String> {
-        match self.check(tiers).await.map_err(|e| e.to_string())? {
+    pub(crate) async fn check_deleter(&self, tiers: &Tiers) -> Result<(), NotOwner> {
+        match self.check(tiers).await? {
             (Standing::Owner, _) | (_, true) => Ok(()),
-            (_, false) => Err(WAITING.to_owned()),
+            (_, false) => Err(NotOwner::Waiting),
         }
     }
 }

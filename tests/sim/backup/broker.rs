@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{TryFutureExt as _, future::BoxFuture};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use vltava_app::{
     backup::{self, Limits, Offsets, Service},
@@ -40,7 +40,7 @@ use vltava_app::{
     },
     testing::{clock::SimEntropy, fs::SimFs},
     tier::{
-        self, Tier,
+        self, Tier, TierError,
         backup_driver::{backup_of, stamped},
         keeper_driver::{Keeper, Metadata},
     },
@@ -209,13 +209,13 @@ impl Metadata for Broker {
         self.image.lock().unwrap().clone()
     }
 
-    fn submit(&self, command: SubmitCommand) -> BoxFuture<'_, Result<(), String>> {
+    fn submit(&self, command: SubmitCommand) -> BoxFuture<'_, Result<(), TierError>> {
         let (weak, weather) = (self.cluster.clone(), self.cluster().store.0.weather.clone());
         let effect = move || weak.upgrade().map(|cluster| cluster.submit(command));
         Box::pin(async move {
             let done = request(&weather, effect).await.flatten().ok_or("timeout")?;
             self.learn();
-            done
+            done.map_err(TierError::Failed)
         })
     }
 }
@@ -247,7 +247,7 @@ impl tiered::Host for Broker {
         leader_epoch: LeaderEpoch,
         previous: u64,
         head: Option<Head>,
-    ) -> BoxFuture<'_, Result<(), String>> {
+    ) -> BoxFuture<'_, Result<(), TierError>> {
         self.submit(SubmitCommand::ChangeTier(ChangeTier {
             broker_id: self.id.0,
             broker_epoch: self.epoch,
@@ -289,11 +289,13 @@ impl backup::Host for Host {
         previous: u64,
         head: Head,
     ) -> BoxFuture<'_, Result<(), String>> {
-        tiered::Host::commit(&*self.0, key, epoch, previous, Some(head))
+        let committed = tiered::Host::commit(&*self.0, key, epoch, previous, Some(head));
+        Box::pin(committed.map_err(|e| e.to_string()))
     }
 
     fn submit(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {
-        self.0.submit(SubmitCommand::ChangeBackup(Box::new(change)))
+        let submitted = self.0.submit(SubmitCommand::ChangeBackup(Box::new(change)));
+        Box::pin(submitted.map_err(|e| e.to_string()))
     }
 
     fn catch_up(&self) -> BoxFuture<'_, Result<(), String>> {

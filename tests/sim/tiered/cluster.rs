@@ -31,7 +31,7 @@ use vltava_app::{
         tiered::{Backlog, Host, Job, Worker},
     },
     testing::{clock::SimEntropy, fs::SimFs},
-    tier::{self, Tier},
+    tier::{self, Tier, TierError},
 };
 
 use super::bucket::{Bucket, request};
@@ -182,7 +182,7 @@ impl Host for Broker {
         leader_epoch: LeaderEpoch,
         previous: u64,
         head: Option<Head>,
-    ) -> BoxFuture<'_, Result<(), String>> {
+    ) -> BoxFuture<'_, Result<(), TierError>> {
         let broker_epoch = self.image.lock().unwrap().brokers().get(self.id).unwrap().epoch;
         let change = ChangeTier {
             broker_id: self.id.0,
@@ -195,7 +195,12 @@ impl Host for Broker {
         let effect = move || {
             controller.lock().unwrap().submit(SubmitCommand::ChangeTier(change), time.now())
         };
-        Box::pin(async { request(&self.shared.bucket.weather, effect).await.ok_or("timeout")? })
+        Box::pin(async {
+            request(&self.shared.bucket.weather, effect)
+                .await
+                .ok_or("timeout")?
+                .map_err(TierError::Failed)
+        })
     }
 }
 

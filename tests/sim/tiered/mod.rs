@@ -461,7 +461,13 @@ async fn a_check_during_a_claim_does_not_outlast_the_claim() {
     let mut committed = Delta::new(&Image::default());
     committed.replay(&TierRecord::Owner(token.into()).into(), 0).unwrap();
     let tiers = committed.image().tiers();
-    assert!(tier.check_owner(tiers).await.unwrap_err().contains("lacks this cluster's object"));
+    assert!(
+        tier.check_owner(tiers)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("lacks this cluster's object")
+    );
 
     tier.claim(former.as_ref(), "cluster", token).await.unwrap();
     assert_eq!(tier.check_owner(tiers).await, Ok(()));

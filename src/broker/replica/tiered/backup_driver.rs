@@ -20,7 +20,7 @@ use crate::{
     pb::tier::{List, Segment},
     replica::partition::Partition,
     tier::{
-        Edit, SKIP_DEFECTS,
+        Edit, SKIP_DEFECTS, TierError,
         list::{Summarized as _, epochs_between},
         names::Folder,
     },
@@ -45,7 +45,7 @@ impl Worker<'_> {
         view: &LeaderView,
         head: &Head,
         backlog: &mut Backlog,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TierError> {
         self.check_owner().await?;
         let (now, cleaned) = self.with(|p, now| (now.mono, p.log.first_dirty())).await?;
         let end_of = |r: &Rewrite| r.segments.last().map_or(r.start, |last| last.sum().end);
@@ -90,7 +90,7 @@ impl Worker<'_> {
         &self,
         view: &LeaderView,
         head: &Head,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TierError> {
         let continues = head.has_segments() && !head.is_paused && head.end() >= view.local_start;
         let next = match continues {
             false => {

@@ -21,7 +21,7 @@ use crate::{
     record::batch::BatchHeader,
     replica::partition::Partition,
     tier::{
-        Edit,
+        Edit, TierError,
         build::{Builder, CHUNK_BYTES, Facts},
         hold::Hold,
         list::{Expiry, Summarized as _},
@@ -103,14 +103,14 @@ impl Worker<'_> {
     ///
     /// # Errors
     /// Why the step failed.
-    pub async fn copy(&self, backlog: &mut Backlog) -> Result<bool, String> {
+    pub async fn copy(&self, backlog: &mut Backlog) -> Result<bool, TierError> {
         let (trimmed, written) =
             futures::future::join(Box::pin(self.trim()), Box::pin(self.write(backlog))).await;
         Ok(written? | trimmed?)
     }
 
     /// The leader's part of [`Worker::copy`].
-    pub(super) async fn write(&self, backlog: &mut Backlog) -> Result<bool, String> {
+    pub(super) async fn write(&self, backlog: &mut Backlog) -> Result<bool, TierError> {
         let found = self.settled(backlog).await?;
         let Some((view, head)) =
             found.filter(|(view, head)| !view.is_elected && !head.is_restoring)
@@ -181,7 +181,7 @@ impl Worker<'_> {
         view: &LeaderView,
         head: &Head,
         backlog: &mut Backlog,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TierError> {
         let now = self.tier.clock.now().mono;
         let due = backlog.garbage.iter().take_while(|(at, _)| *at <= now).count();
         if due > 0 && !view.is_held {
@@ -205,14 +205,14 @@ impl Worker<'_> {
         &self,
         view: &LeaderView,
         edit: Edit<'_>,
-    ) -> Result<(Head, Vec<String>), String> {
+    ) -> Result<(Head, Vec<String>), TierError> {
         let (head, garbage) = edit.finish().await.map_err(text)?;
         self.commit(view, Some(head.clone())).await.map(|()| (head, garbage))
     }
 
-    async fn edit(&self, view: &LeaderView, head: &Head) -> Result<Edit<'_>, String> {
+    async fn edit(&self, view: &LeaderView, head: &Head) -> Result<Edit<'_>, TierError> {
         self.check_owner().await?;
-        Edit::of(self.tier, Folder::of(self.key, head), head, view.leader_epoch).await.map_err(text)
+        Ok(Edit::of(self.tier, Folder::of(self.key, head), head, view.leader_epoch).await?)
     }
 
     async fn expire(
@@ -220,11 +220,11 @@ impl Worker<'_> {
         view: &LeaderView,
         head: &Head,
         mut expiry: Expiry,
-    ) -> Result<(Head, Vec<String>), String> {
+    ) -> Result<(Head, Vec<String>), TierError> {
         let written = async {
             let mut edit = self.edit(view, head).await?;
             edit.expire(expiry).await.map_err(text)?;
-            edit.finish().await.map_err(text)
+            edit.finish().await.map_err(TierError::from)
         };
         let why = match written.await {
             Ok((new, garbage)) => {
@@ -268,7 +268,7 @@ impl Worker<'_> {
         head: &Head,
         span: Span,
         backlog: &mut Backlog,
-    ) -> Result<(Head, Vec<String>), String> {
+    ) -> Result<(Head, Vec<String>), TierError> {
         let (from, epoch) = (view.from, view.leader_epoch);
         if head.has_segments() && from > head.end() {
             return Err(format!(
@@ -276,7 +276,8 @@ impl Worker<'_> {
                  delete-records` up to offset {from}",
                 head.end(),
                 from - 1
-            ));
+            )
+            .into());
         }
         let mut edit = match self.edit(view, head).await {
             Err(why) => {
@@ -295,7 +296,7 @@ impl Worker<'_> {
                 self.view().await?.filter(|now| now.leader_epoch == epoch && now.from == from);
             let now = now.and_then(|now| Some((now.head.clone()?, now)));
             let Some((head, now)) = now.filter(|(head, _)| !head.is_paused) else {
-                return Err("the leader or the log start has changed during an upload".to_owned());
+                return Err("the leader or the log start has changed during an upload".into());
             };
             if now.head != view.head {
                 edit = self.edit(&now, &head).await?;

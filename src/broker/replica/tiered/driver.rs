@@ -26,7 +26,7 @@ use crate::{
     },
     pb::{controller as pb, controller::submit_request::Command, tier::PartitionHead},
     replica::table::ReplicaTable,
-    tier::{Tier, hold::Hold, keeper_driver::submit, owner_driver::WAITING},
+    tier::{Tier, TierError, hold::Hold, keeper_driver::submit},
 };
 
 /// Steps that run at a time in each lane.
@@ -94,7 +94,7 @@ impl Host for TierDriver {
         leader_epoch: LeaderEpoch,
         previous: u64,
         head: Option<Head>,
-    ) -> BoxFuture<'_, Result<(), String>> {
+    ) -> BoxFuture<'_, Result<(), TierError>> {
         let (broker_id, broker_epoch) = (self.table.node_id.0, *self.epoch.borrow());
         let change = Some(PartitionHead::of(key, head).into());
         let command = Command::ChangeTier(pb::ChangeTier {
@@ -152,7 +152,7 @@ pub(crate) fn is_gone(image: &Image, (topic, _): Key) -> bool {
 impl TierDriver {
     /// Deletes the objects of a topic that is gone for good, after the grace period. That is in
     /// the head, so that restarts do not prolong it for ever.
-    async fn purge(&self, worker: &Worker<'_>, head: &Arc<Head>) -> Result<(), String> {
+    async fn purge(&self, worker: &Worker<'_>, head: &Arc<Head>) -> Result<(), TierError> {
         let (key, now_ms) = (worker.key, self.table.clock.now().wall_ms);
         let grace_ms = self.tier.delete_grace_ms.load(Ordering::Relaxed).max(self.purge_delay_ms);
         if self.tier.is_read_only() {
@@ -187,7 +187,7 @@ impl TierDriver {
             let done = if is_due { self.purge(&worker, head).await } else { Ok(()) };
             return done
                 .map(|()| false)
-                .or_else(|why| if why == WAITING { Ok(false) } else { Err(why) });
+                .or_else(|why| if why.is_waiting() { Ok(false) } else { Err(why.to_string()) });
         }
         drop(image);
         let Some(slot) = self.table.by_id(key.0, key.1) else { return Ok(false) };
@@ -195,7 +195,7 @@ impl TierDriver {
         let done = match lane {
             Lane::Start => worker.move_start().await,
             Lane::CatchUp => Box::pin(worker.catch_up()).await,
-            Lane::Trim => Box::pin(worker.trim()).await,
+            Lane::Trim => Box::pin(worker.trim()).await.map_err(TierError::from),
             Lane::Copy => Box::pin(worker.write(backlog)).await,
         };
         let follows = epoch.is_some_and(|(leader, _)| leader != self.table.node_id);
@@ -204,7 +204,9 @@ impl TierDriver {
         }
         // A change of the leader explains any failure.
         let is_same = slot.leader() == epoch && self.table.by_id(key.0, key.1).is_some();
-        let done = done.or_else(|why| if is_same && why != WAITING { Err(why) } else { Ok(false) });
+        let done = done.or_else(|why| {
+            if is_same && !why.is_waiting() { Err(why.to_string()) } else { Ok(false) }
+        });
         let problem = done.as_ref().err().cloned();
         slot.update(move |p| {
             p.tiered

@@ -15,9 +15,8 @@ use crate::{
     metadata::{backup::Backups, tiers::Head},
     replica::partition::local_copy::FollowerCopy,
     tier::{
-        Tier,
+        Tier, TierError,
         hold::{Hold, MAY_BE_IN_POINTS},
-        keeper_driver::is_conflict,
         rebuild::skipped,
     },
 };
@@ -68,18 +67,18 @@ impl Worker<'_> {
     ) -> Result<Outcome, String> {
         for pause in CONFLICT_PAUSES_MS {
             match Box::pin(self.try_order(order, backlog)).await {
-                Err(why) if is_conflict(&why) => {
+                Err(TierError::Conflict(_)) => {
                     tokio::time::sleep(Duration::from_millis(pause)).await
                 }
-                done => return done,
+                done => return done.map_err(text),
             }
         }
-        Box::pin(self.try_order(order, backlog)).await
+        Box::pin(self.try_order(order, backlog)).await.map_err(text)
     }
 
-    async fn try_order(&self, order: Order, backlog: &mut Backlog) -> Result<Outcome, String> {
+    async fn try_order(&self, order: Order, backlog: &mut Backlog) -> Result<Outcome, TierError> {
         let Some((view, head)) = self.settled(backlog).await? else {
-            return Err("its leader has changed, or has yet to list its segments".to_owned());
+            return Err("its leader has changed, or has yet to list its segments".into());
         };
         // A restore uploads outside this lane, so its next segment would count as unknown.
         let is_loading = Backups::of(&self.host.tiers()).loads().contains_key(&self.key);
@@ -114,7 +113,7 @@ impl Worker<'_> {
         mut survey: Survey,
         flags: (bool, bool),
         backlog: &mut Backlog,
-    ) -> Result<Outcome, String> {
+    ) -> Result<Outcome, TierError> {
         let mut outcome = Outcome::default();
         let deadline = self.tier.clock.now().mono.after_ms(REUPLOAD_MS_MAX);
         self.recheck(&head, true).await?;
@@ -128,7 +127,7 @@ impl Worker<'_> {
                         done.end - 1
                     ));
                 }
-                Err(why) if is_conflict(&why) => return Err(why),
+                Err(conflict @ TierError::Conflict(_)) => return Err(conflict),
                 Err(why) => {
                     outcome.problems.push(format!("failed to upload records again: {why}"));
                     break;
@@ -151,7 +150,7 @@ impl Worker<'_> {
         head: &Head,
         survey: Survey,
         (skips, executes): (bool, bool),
-    ) -> Result<Outcome, String> {
+    ) -> Result<Outcome, TierError> {
         let (mut outcome, is_lost) = (Outcome::default(), survey.is_list_lost());
         let defects = self.defects(&survey.own).await?;
         let (mut list, inventory) = (survey.own.list, survey.own.inventory);
@@ -204,10 +203,10 @@ impl Worker<'_> {
         head: &Head,
         survey: Survey,
         executes: bool,
-    ) -> Result<Outcome, String> {
+    ) -> Result<Outcome, TierError> {
         let (names, mut outcome) = (&survey.unlisted.unknown, Outcome::default());
         if !names.is_empty() && self.hold(head) == Hold::Everything {
-            return Err(MAY_BE_IN_POINTS.to_owned());
+            return Err(MAY_BE_IN_POINTS.into());
         }
         let is_off =
             head.is_backup && !view.becomes_tiered && !view.config.is_some_and(|c| c.copies);
@@ -239,7 +238,7 @@ impl Worker<'_> {
     }
 
     /// Removes the objects of a partition that has no head, and whose topic is gone or unknown.
-    pub(crate) async fn clean_unknown(&self, executes: bool) -> Result<String, String> {
+    pub(crate) async fn clean_unknown(&self, executes: bool) -> Result<String, TierError> {
         let topic = self.tier.newest_root(self.key).await.map_err(text)?.folder;
         let folder = crate::tier::names::Folder { topic, key: self.key };
         let names = self.tier.unlisted(&folder, None).await.map_err(text)?;

@@ -16,6 +16,7 @@ use crate::{
     metadata::tiers::{Head, Summary},
     pb::tier::{List, Segment},
     tier::{
+        TierError,
         list::{Summarized as _, epochs_between, is_gap},
         rebuild_driver::{Found, key_of},
     },
@@ -86,7 +87,7 @@ impl Worker<'_> {
         head: &Head,
         own: &Found,
         backlog: &mut Backlog,
-    ) -> Result<Option<Range<Offset>>, String> {
+    ) -> Result<Option<Range<Offset>>, TierError> {
         if head.is_backup || view.config.is_none() || view.is_elected {
             return Ok(None);
         }

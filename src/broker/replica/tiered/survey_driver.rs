@@ -18,7 +18,7 @@ use crate::{
     pb::tier::List,
     record::batch::{BatchHeader, batches},
     tier::{
-        Edit,
+        Edit, TierError,
         adopt::Candidate,
         hold::Hold,
         list::{self, Summarized as _},
@@ -203,7 +203,7 @@ impl Worker<'_> {
         view: &LeaderView,
         next: Head,
         groups: &[(&[String], Reason)],
-    ) -> Result<(), String> {
+    ) -> Result<(), TierError> {
         if !mutant(Mutant::TierSweepsUnfenced) {
             self.commit(view, Some(next.clone())).await?;
         }
@@ -221,7 +221,7 @@ impl Worker<'_> {
         head: &Head,
         sequence: u64,
         list: List,
-    ) -> Result<(), String> {
+    ) -> Result<(), TierError> {
         self.check_owner().await?;
         let (folder, version) = (Folder::of(self.key, head), (sequence, view.leader_epoch));
         let edit = Edit::replacing(self.tier, folder, head, version, list);
@@ -229,7 +229,7 @@ impl Worker<'_> {
     }
 
     /// Takes the segments that join the local log into the head. Returns whether there are any.
-    async fn adopt_missed(&self, view: &LeaderView, head: &Head) -> Result<bool, String> {
+    async fn adopt_missed(&self, view: &LeaderView, head: &Head) -> Result<bool, TierError> {
         let start = if head.has_segments() { head.start } else { head.released().min(head.start) };
         let end = if head.has_segments() { head.end() } else { start };
         let wanted = Wanted {
@@ -265,7 +265,7 @@ impl Worker<'_> {
         head: &Head,
         backlog: &mut Backlog,
         deletes: bool,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TierError> {
         self.check_deleter().await?;
         let survey = self.look(view, head, backlog).await?;
         let Sorted { released, failed, unknown } = &survey.unlisted;
@@ -273,7 +273,7 @@ impl Worker<'_> {
         self.with(move |p, _| p.note_unknown_objects(count)).await?;
         if let Some(fork) = survey.fork {
             backlog.is_surveyed = false;
-            return Err(fork);
+            return Err(fork.into());
         }
         let is_off = view.config.is_none();
         if survey.is_behind && !is_off && !head.is_backup && self.adopt_missed(view, head).await? {
@@ -353,7 +353,7 @@ impl Worker<'_> {
         view: &LeaderView,
         head: &Head,
         seen: &mut String,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TierError> {
         if !head.has_segments() || head.is_backup {
             return Ok(false);
         }

@@ -17,7 +17,7 @@ use crate::{
     net::bucket::StoreError,
     pb::tier::Epoch,
     replica::partition::Partition,
-    tier::{Edit, Tier, adopt, hold::Hold, names::Folder, newest_after},
+    tier::{Edit, NotOwner, Tier, TierError, adopt, hold::Hold, names::Folder, newest_after},
 };
 
 /// A committed head reaches its leader within these pauses.
@@ -48,7 +48,7 @@ pub trait Host: Send + Sync {
         epoch: LeaderEpoch,
         previous: u64,
         head: Option<Head>,
-    ) -> BoxFuture<'_, Result<(), String>>;
+    ) -> BoxFuture<'_, Result<(), TierError>>;
 }
 
 /// Takes steps for one partition. Each returns whether another may be due at once.
@@ -86,7 +86,11 @@ impl Worker<'_> {
     }
 
     /// Replaces the head of `view`, and waits until the replica knows that.
-    pub(super) async fn commit(&self, view: &LeaderView, head: Option<Head>) -> Result<(), String> {
+    pub(super) async fn commit(
+        &self,
+        view: &LeaderView,
+        head: Option<Head>,
+    ) -> Result<(), TierError> {
         let previous = view.head.as_ref().map_or(0, |head| head.sequence);
         self.host.commit(self.key, view.leader_epoch, previous, head).await?;
         for pause in APPLY_PAUSES_MS {
@@ -99,14 +103,14 @@ impl Worker<'_> {
                 return Ok(());
             }
         }
-        Err("this broker's metadata is behind the controller's".to_owned())
+        Err("this broker's metadata is behind the controller's".into())
     }
 
     /// Moves the log start without the bucket.
     ///
     /// # Errors
     /// Why the step failed.
-    pub async fn move_start(&self) -> Result<bool, String> {
+    pub async fn move_start(&self) -> Result<bool, TierError> {
         let Some(view) = self.view().await? else { return Ok(false) };
         let Some(mut head) = view.next_start() else { return Ok(false) };
         if view.head.is_none() {
@@ -120,7 +124,7 @@ impl Worker<'_> {
     ///
     /// # Errors
     /// Why the step failed.
-    pub async fn catch_up(&self) -> Result<bool, String> {
+    pub async fn catch_up(&self) -> Result<bool, TierError> {
         let look = |p: &mut Partition, now| {
             let head = p.any_head().cloned()?;
             let must_restart = !head.is_backup && p.must_restart(&head, now);
@@ -187,7 +191,12 @@ impl Worker<'_> {
     }
 
     /// After a quorum recovery the bucket may be ahead of the head.
-    async fn find(&self, view: &LeaderView, head: &Head, folder: &Folder) -> Result<Head, String> {
+    async fn find(
+        &self,
+        view: &LeaderView,
+        head: &Head,
+        folder: &Folder,
+    ) -> Result<Head, TierError> {
         // A recovery gives a partition without a head one that starts at 0.
         let known = |end| (end > 0 || head.has_segments()).then_some(head.start..end);
         let found = |end| newest_after(self.tier, folder, known(end), head);
@@ -219,7 +228,12 @@ impl Worker<'_> {
     }
 
     /// Lists the segments that Apache Kafka has uploaded.
-    async fn adopt(&self, view: &LeaderView, head: &Head, folder: Folder) -> Result<Head, String> {
+    async fn adopt(
+        &self,
+        view: &LeaderView,
+        head: &Head,
+        folder: Folder,
+    ) -> Result<Head, TierError> {
         self.tier.check_owner(&self.host.tiers()).await?;
         let saved = self.with(|p, _| p.log.kafka_epochs()).await?.map_err(text)?;
         let none = "this replica was not taken over from Apache Kafka, so it does not know the \
@@ -267,11 +281,11 @@ impl Worker<'_> {
         }
     }
 
-    pub(super) async fn check_owner(&self) -> Result<(), String> {
+    pub(super) async fn check_owner(&self) -> Result<(), NotOwner> {
         self.tier.check_owner(&self.host.tiers()).await
     }
 
-    pub(super) async fn check_deleter(&self) -> Result<(), String> {
+    pub(super) async fn check_deleter(&self) -> Result<(), NotOwner> {
         self.tier.check_deleter(&self.host.tiers()).await
     }
 
@@ -289,7 +303,7 @@ impl Worker<'_> {
     ///
     /// # Errors
     /// Why the step failed.
-    pub async fn purge(&self, head: &Arc<Head>) -> Result<(), String> {
+    pub async fn purge(&self, head: &Arc<Head>) -> Result<(), TierError> {
         let all = self.tier.unlisted(&Folder::of(self.key, head), None).await.map_err(text)?;
         self.check_deleter().await?;
         self.delete(head, &all, Reason::TieredTopicDeleted).await?;
