@@ -142,7 +142,7 @@ impl Worker {
                 _ => "see the worker's log".to_owned(),
             },
             Failure::TooLong(_) => "use the worker's REST API".to_owned(),
-            Failure::Failed(_) => format!("check the worker and {CONNECT}urls"),
+            Failure::Tls(_) | Failure::Failed(_) => format!("check the worker and {CONNECT}urls"),
         };
         format!("{}: {failure} ({fix})", self.url)
     }

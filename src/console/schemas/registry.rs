@@ -281,7 +281,7 @@ impl Registry {
             }
             // One schema must not count as an outage of the registry.
             Err(Failure::TooLong(_)) => Err(invalid("it is larger than 1 MiB")),
-            Err(Failure::Failed(why)) if why.contains("SSL") || why.contains(".ssl.") => {
+            Err(Failure::Tls(why)) => {
                 Err(unavailable(&why, &format!("Check the {SCHEMA_REGISTRY}ssl.* keys")))
             }
             Err(Failure::Failed(why)) => Err(unreachable_registry(&why)),

@@ -11,7 +11,7 @@ use super::{
     layers::Layers,
     load::{self, is_custom_class},
     server::ServerConfig,
-    topic::invalid,
+    topic::describe_broken_rule,
     value::Value,
 };
 
@@ -50,7 +50,8 @@ pub fn validate_broker_configs(
     check_names(settings)?;
     for (name, value) in settings {
         let Some(key) = row(name) else { continue };
-        let parsed = Value::parse(key, value).map_err(|rule| invalid(key.name, value, &rule))?;
+        let parsed = Value::parse(key, value)
+            .map_err(|rule| describe_broken_rule(key.name, value, &rule))?;
         if key.changes() == Mode::ListenerLimit && parsed == Value::Number(0) {
             return Err(format!("Invalid {} 0", key.name));
         }

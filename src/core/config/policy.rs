@@ -94,7 +94,7 @@ pub struct Policies {
 
 /// One spelling for equal values.
 fn canonical(key: &Key, text: &str) -> Result<String, String> {
-    Ok(match Value::parse(key, text)? {
+    Ok(match Value::parse(key, text).map_err(|e| e.to_string())? {
         Value::List(items) => Vec::from_iter(BTreeSet::from_iter(items)).join(","),
         other => other.text(),
     })

@@ -8,7 +8,7 @@ use super::{
     keys::{self, Key},
     layers::{ConfigSource, Layers},
     legacy,
-    value::{FromValue, Value},
+    value::{FromValue, Value, ValueError},
 };
 
 /// `compression.type`.
@@ -83,14 +83,14 @@ pub enum TopicConfigError {
     #[error("Unknown topic config name: {0}")]
     Unknown(String),
     /// The value breaks its key's rule.
-    #[error("{}", invalid(.key, .value, .rule))]
+    #[error("{}", describe_broken_rule(.key, .value, .rule))]
     Invalid {
         /// The key.
         key: String,
         /// The value.
         value: String,
         /// The rule that it breaks.
-        rule: String,
+        rule: ValueError,
     },
     /// Values contradict each other, or this build.
     #[error("{0}")]
@@ -98,10 +98,15 @@ pub enum TopicConfigError {
 }
 
 /// Kafka's sentence about a value; for rules about entries of a list it does not name the value.
-pub(super) fn invalid(key: &str, value: &str, rule: &str) -> String {
-    if rule.starts_with("values must") {
-        return format!("Configuration '{key}' {rule}.");
+pub(super) fn describe_broken_rule(key: &str, value: &str, error: &ValueError) -> String {
+    match error {
+        ValueError::EmptyEntry => format!("Configuration '{key}' {error}."),
+        ValueError::Invalid(rule) => invalid(key, value, rule),
     }
+}
+
+/// Kafka's sentence about a value that breaks `rule`.
+pub(super) fn invalid(key: &str, value: &str, rule: &str) -> String {
     format!("Invalid value {value} for configuration {key}: {rule}")
 }
 

@@ -114,17 +114,36 @@ pub(super) fn without_trailing_comma(raw: &str) -> &str {
     raw.trim_end().strip_suffix(',').filter(|list| !list.trim().is_empty()).unwrap_or(raw)
 }
 
+/// The rule that a value breaks, in Kafka's words where Kafka has that rule.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ValueError {
+    /// A list has an empty entry. Kafka's message for it does not show the value.
+    #[error("values must not be empty")]
+    EmptyEntry,
+    /// Any other rule.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<String> for ValueError {
+    fn from(rule: String) -> Self {
+        Self::Invalid(rule)
+    }
+}
+
 impl Value {
     /// Reads `raw` as a value of `key`.
     ///
     /// # Errors
-    /// The rule that `raw` breaks, in Kafka's words where Kafka has that rule.
-    pub fn parse(key: &Key, raw: &str) -> Result<Self, String> {
+    /// The rule that `raw` breaks.
+    pub fn parse(key: &Key, raw: &str) -> Result<Self, ValueError> {
         let raw = raw.trim();
         let value = match key.kind {
             Kind::Boolean if raw.eq_ignore_ascii_case("true") => Self::Bool(true),
             Kind::Boolean if raw.eq_ignore_ascii_case("false") => Self::Bool(false),
-            Kind::Boolean => return Err("Expected value to be either true or false".to_owned()),
+            Kind::Boolean => {
+                return Err("Expected value to be either true or false".to_owned().into());
+            }
             Kind::Short => Self::Number(number::<i16>(key, raw)?),
             Kind::Int => Self::Number(number::<i32>(key, raw)?),
             Kind::Long => Self::Number(number::<i64>(key, raw)?),
@@ -133,6 +152,11 @@ impl Value {
             Kind::List if matches!(key.rule, Rule::Throttled) => Self::List(split_list(raw)),
             Kind::List => Self::List(once(split_list(raw))),
         };
+        if let (Rule::EachOf(_) | Rule::Distinct, Self::List(list)) = (key.rule, &value)
+            && list.iter().any(String::is_empty)
+        {
+            return Err(ValueError::EmptyEntry);
+        }
         value.check(key)?;
         Ok(value)
     }
@@ -168,10 +192,8 @@ impl Value {
                 Err(format!("String must be one of (case insensitive): {values}"))
             }
             (Rule::EachOf(values), Self::List(list)) => {
-                filled(list)?;
                 list.iter().try_for_each(|t| one_of(t, values))
             }
-            (Rule::Distinct, Self::List(list)) => filled(list),
             (Rule::Throttled, Self::List(list)) => throttled(key.name, list),
             _ => Ok(()),
         }
@@ -224,13 +246,6 @@ fn once(list: Vec<String>) -> Vec<String> {
     out
 }
 
-fn filled(list: &[String]) -> Result<(), String> {
-    if list.iter().any(String::is_empty) {
-        return Err("values must not be empty".to_owned());
-    }
-    Ok(())
-}
-
 fn throttled(name: &str, list: &[String]) -> Result<(), String> {
     let digits = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_digit());
     let pair = |s: &str| s.split_once(':').is_some_and(|(p, b)| digits(p) && digits(b));
@@ -261,7 +276,7 @@ mod tests {
     use crate::config::keys::{server_key, topic_key};
 
     fn topic(name: &str, raw: &str) -> Result<String, String> {
-        Value::parse(topic_key(name).unwrap(), raw).map(|v| v.text())
+        Value::parse(topic_key(name).unwrap(), raw).map(|v| v.text()).map_err(|e| e.to_string())
     }
 
     #[test]

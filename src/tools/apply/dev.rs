@@ -8,7 +8,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use super::{
     Options, UNCHANGED, apply_loaded,
     files::{self, Passwords},
-    manifest::{At, Declared, Manifest, NO_CERTIFICATE, PasswordSource},
+    manifest::{At, Declared, Manifest, PasswordSource},
     report,
     state::State,
 };
@@ -170,7 +170,7 @@ fn skip_acls(files: &mut Manifest) {
 /// The cluster has neither TLS nor OAuth. With a password under the same principal, the ACLs of such
 /// users can be tested all the same.
 fn add_scram_credentials(files: &mut Manifest) {
-    files.notes.retain(|note| !note.contains(NO_CERTIFICATE));
+    files.certificate_notes.clear();
 
     for (name, At { place, .. }) in &files.users {
         if files.credentials.keys().any(|(user, _)| user == name) {

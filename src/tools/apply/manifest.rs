@@ -52,7 +52,6 @@ pub(super) const ENTITIES: [(&str, &str); 3] =
 pub(super) const DEFAULT_ENTITY: &str = "<default>";
 /// The annotation of a topic that is created before the policies of the same run.
 pub(super) const PREDATES_POLICIES: &str = "vltava/predates-policies";
-pub(super) const NO_CERTIFICATE: &str = "no certificate is issued";
 const ACL_FIELDS: [&str; 6] = ["principal", "resource", "operations", "operation", "host", "type"];
 
 /// The principal comes first.
@@ -115,6 +114,8 @@ pub(super) struct Manifest {
     pub(super) paused_topics: BTreeSet<String>,
     pub(super) paused_users: BTreeSet<String>,
     pub(super) notes: Vec<String>,
+    /// One for each user whose certificate Strimzi would issue.
+    pub(super) certificate_notes: Vec<String>,
     /// What was not understood, and may declare more. While there is any, nothing is pruned.
     pub(super) unread: Vec<String>,
     pub(super) resources: usize,
@@ -319,9 +320,9 @@ impl Manifest {
         }
         if mechanisms.contains(&None) {
             name = format!("CN={name}");
-            self.notes.extend(
+            self.certificate_notes.extend(
                 (kind.text()? == "tls")
-                    .then(|| kind.error(format!("{NO_CERTIFICATE}: sign one for {name}"))),
+                    .then(|| kind.error(format!("no certificate is issued: sign one for {name}"))),
             );
         }
         if self.is_paused(metadata) {

@@ -195,7 +195,9 @@ fn apply_loaded(
     passwords: Passwords,
     say: &dyn Fn(&str),
 ) -> Result<(), String> {
-    files.notes.iter().for_each(|text| note(&format!("note: {text}")));
+    for text in files.notes.iter().chain(&files.certificate_notes) {
+        note(&format!("note: {text}"));
+    }
     if !files.unread.is_empty() && !options.prune.is_empty() {
         let why = "--prune needs all input to be understood: render or remove these, \
             or name only the other files with -f.";

@@ -148,7 +148,7 @@ impl Tokens {
         let mut pause = RETRY;
         for _ in 1..TRIES {
             match self.ask(&authorization, &fields).await {
-                Err(Failure::Failed(_)) => sleep(pause).await,
+                Err(Failure::Tls(_) | Failure::Failed(_)) => sleep(pause).await,
                 Err(Failure::Refused(status, _)) if status.is_server_error() => sleep(pause).await,
                 other => return granted(other),
             }

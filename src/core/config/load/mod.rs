@@ -323,7 +323,7 @@ impl Loader {
             Err(rule) => {
                 // Of what a provider gave only the placeholder is shown.
                 let shown = (!key.is_sensitive()).then_some(typed.as_str());
-                return self.reader.problem(Some(origin), &name, shown, rule);
+                return self.reader.problem(Some(origin), &name, shown, rule.to_string());
             }
         };
         if let (Value::List(list), all) = (&parsed, split_list(&value))

@@ -5,7 +5,7 @@
 
 use std::error::Error;
 
-use super::StoreError;
+use super::{StoreError, progress::Stalled};
 use crate::security::tls::check_openssl;
 
 /// Of the request, and of the response, which is an XML document.
@@ -20,22 +20,28 @@ const ARCHIVED: &str = "the object is archived: restore it to a storage class th
 
 /// An error with its sources, on one line.
 #[derive(Debug)]
-pub(super) struct Cause(String);
+pub(super) struct Cause {
+    text: String,
+    is_stalled: bool,
+}
 
 impl Cause {
     pub(super) fn of(error: &(dyn Error + 'static)) -> Self {
+        let sources = || std::iter::successors(Some(error), |e| (*e).source());
         let mut text = String::new();
-        for cause in std::iter::successors(Some(error), |e| (*e).source()).map(ToString::to_string)
-        {
+        for cause in sources().map(ToString::to_string) {
             if !text.contains(&cause) {
                 text += &format!("{}{cause}", if text.is_empty() { "" } else { ": " });
             }
         }
-        Self(text.split_whitespace().collect::<Vec<_>>().join(" "))
+        Self {
+            text: text.split_whitespace().collect::<Vec<_>>().join(" "),
+            is_stalled: sources().any(|source| source.is::<Stalled>()),
+        }
     }
 
     fn has(&self, phrases: &[&str]) -> bool {
-        phrases.iter().any(|phrase| self.0.contains(phrase))
+        phrases.iter().any(|phrase| self.text.contains(phrase))
     }
 
     /// Whether the error code of the response, or of one key of a bulk delete, begins so.
@@ -108,7 +114,7 @@ impl Cause {
             || (self.has(&["list request", "list-type=2"]) && self.has_code(&["NoSuchKey"]))
         {
             "check that vltava.remote.storage.endpoint names only the server, without the bucket"
-        } else if self.has(&["no progress for"]) {
+        } else if self.is_stalled {
             "the server or the link has stalled: check them"
         } else if self.has(&["error sending request"]) {
             "the server is unreachable: check it, and vltava.remote.storage.endpoint"
@@ -119,7 +125,8 @@ impl Cause {
 
     /// The text, shortened so that long names do not crowd out the response.
     pub(super) fn details(&self) -> String {
-        let (request, response) = self.0.split_at(self.0.find(" Server returned").unwrap_or(0));
+        let (request, response) =
+            self.text.split_at(self.text.find(" Server returned").unwrap_or(0));
         let response_max = RESPONSE_CHARS_MAX + REQUEST_CHARS_MAX.saturating_sub(request.len());
         request.chars().take(REQUEST_CHARS_MAX).chain(response.chars().take(response_max)).collect()
     }
@@ -149,10 +156,11 @@ mod tests {
     use super::*;
 
     fn response(name: &str, status: &str, code: &str) -> Cause {
-        Cause(format!(
+        let text = format!(
             "Error performing GET http://store/{name} in 1ms - Server returned non-2xx status \
              code: {status}: <Error><Code>{code}</Code><Key>{name}</Key></Error>"
-        ))
+        );
+        Cause { text, is_stalled: false }
     }
 
     #[test]

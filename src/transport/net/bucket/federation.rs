@@ -152,8 +152,8 @@ impl ExternalAccount {
         let parsed = fetch::parse(url).map_err(|why| format!("{url}: {why}"))?;
         // As with a form, no redirect may take its secrets to another origin.
         let like = Request { authorization: None, form: Some("") };
-        let client = fetch::client_for(&parsed, &like, &self.tls, &self.fs).await?;
-        Ok(client.request(method, parsed))
+        let client = fetch::client_for(&parsed, &like, &self.tls, &self.fs).await;
+        Ok(client.map_err(|e| e.to_string())?.request(method, parsed))
     }
 
     async fn read_subject_token(&self) -> Result<String, String> {

@@ -42,6 +42,11 @@ pub(super) struct Patient {
     pub(super) stall_timeout: Duration,
 }
 
+/// A request has made no progress for this long.
+#[derive(Debug, thiserror::Error)]
+#[error("no progress for {} s", .0.as_secs())]
+pub(super) struct Stalled(Duration);
+
 fn failed(error: reqwest::Error) -> HttpError {
     let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request };
     HttpError::new(kind, error.without_url())
@@ -59,8 +64,7 @@ fn counted(body: HttpRequestBody, taken: Arc<AtomicUsize>) -> Body {
 
 impl Patient {
     fn stalled(&self) -> HttpError {
-        let why = format!("no progress for {} s", self.stall_timeout.as_secs());
-        HttpError::new(HttpErrorKind::Request, io::Error::new(io::ErrorKind::TimedOut, why))
+        HttpError::new(HttpErrorKind::Request, Stalled(self.stall_timeout))
     }
 
     async fn send(&self, request: HttpRequest) -> Result<reqwest::Response, HttpError> {
@@ -131,7 +135,10 @@ mod tests {
     };
 
     use super::*;
-    use crate::{net::fetch::pooled_client, os::OsFs};
+    use crate::{
+        net::{bucket::causes::Cause, fetch::pooled_client},
+        os::OsFs,
+    };
 
     const STALL: Duration = Duration::from_millis(600);
 
@@ -173,5 +180,7 @@ mod tests {
 
         assert!(error.to_string().contains("no progress"), "{error}");
         assert_eq!(error.kind(), HttpErrorKind::Request);
+        let error = object_store::Error::Generic { store: "S3", source: Box::new(error) };
+        assert!(Cause::of(&error).describe().contains("has stalled"), "{error}");
     }
 }

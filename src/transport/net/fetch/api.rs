@@ -2,7 +2,7 @@
 
 use reqwest::{Method, header::CONTENT_TYPE, redirect::Policy};
 
-use super::{Failure, TIMEOUT, builder, describe, parse, receive};
+use super::{Failure, TIMEOUT, builder, classify, parse, receive};
 use crate::{base::ports::Fs, config::tls::Tls};
 
 /// For the requests to one server.
@@ -23,8 +23,9 @@ impl Api {
         fs: &dyn Fs,
     ) -> Result<Self, String> {
         // A redirect could turn a write into a GET, which then succeeds.
-        let client = builder(&parse(url)?, tls, fs)?.timeout(TIMEOUT).redirect(Policy::none());
-        Ok(Self { client: client.build().map_err(describe)?, authorization })
+        let client = builder(&parse(url)?, tls, fs).map_err(|e| e.to_string())?;
+        let client = client.timeout(TIMEOUT).redirect(Policy::none()).build();
+        Ok(Self { client: client.map_err(|e| classify(e).to_string())?, authorization })
     }
 
     /// The body of a successful response.

@@ -99,7 +99,7 @@ impl Introspector {
         let send = || exchange(&client, url.clone(), request, RESPONSE_BYTES_MAX);
 
         let mut response = send().await;
-        if let Err(Failure::Failed(_)) = response {
+        if let Err(Failure::Tls(_) | Failure::Failed(_)) = response {
             // The provider may just have closed a kept connection, and the request changes nothing.
             response = send().await;
         }
@@ -123,7 +123,8 @@ impl Introspector {
         }
         let post = Request { authorization: None, form: Some("") };
         let url = parse(&self.endpoint.url)?;
-        let client = client_keeping(IN_FLIGHT_MAX, &url, &post, &self.terms.tls, &self.fs).await?;
+        let client = client_keeping(IN_FLIGHT_MAX, &url, &post, &self.terms.tls, &self.fs).await;
+        let client = client.map_err(|e| e.to_string())?;
         *held = Some((Instant::now(), client.clone()));
         Ok(client)
     }

@@ -44,6 +44,9 @@ pub enum Failure {
     /// The response exceeds this many bytes.
     #[error("the response is longer than {0} bytes")]
     TooLong(usize),
+    /// The handshake has failed, or a key store or truststore cannot be used.
+    #[error("{0}")]
+    Tls(String),
     /// Anything else.
     #[error("{0}")]
     Failed(String),
@@ -183,7 +186,7 @@ pub(super) async fn client_for(
     request: &Request<'_>,
     tls: &Tls,
     fs: &Arc<dyn Fs>,
-) -> Result<reqwest::Client, String> {
+) -> Result<reqwest::Client, Failure> {
     client_keeping(0, url, request, tls, fs).await
 }
 
@@ -194,7 +197,7 @@ async fn client_keeping(
     request: &Request<'_>,
     tls: &Tls,
     fs: &Arc<dyn Fs>,
-) -> Result<reqwest::Client, String> {
+) -> Result<reqwest::Client, Failure> {
     let is_post = request.form.is_some();
     // A form can carry a token.
     let has_credentials = is_post
@@ -213,7 +216,7 @@ async fn client_keeping(
     let (target, tls, fs) = (url.clone(), tls.clone(), Arc::clone(fs));
     let client = spawn_blocking(move || {
         let client = builder(&target, tls, &*fs)?.timeout(TIMEOUT).redirect(redirects);
-        client.pool_max_idle_per_host(idle_max).build().map_err(describe)
+        client.pool_max_idle_per_host(idle_max).build().map_err(classify)
     });
     client.await.map_err(|e| e.to_string())?
 }
@@ -245,9 +248,9 @@ pub(super) async fn receive(
         value.set_sensitive(true);
         builder = builder.header(AUTHORIZATION, value);
     }
-    let mut response = builder.header(ACCEPT, "application/json").send().await.map_err(describe)?;
+    let mut response = builder.header(ACCEPT, "application/json").send().await.map_err(classify)?;
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(describe)? {
+    while let Some(chunk) = response.chunk().await.map_err(classify)? {
         if chunk.len() > bytes_max.saturating_sub(body.len()) {
             return Err(Failure::TooLong(bytes_max));
         }
@@ -274,7 +277,7 @@ async fn look_up(name: Name) -> Result<Addrs, Box<dyn Error + Send + Sync>> {
 }
 
 /// Requests are rare, and a client for each picks up a renewed truststore. Reads files.
-fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilder, String> {
+fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilder, Failure> {
     let environment = Environment::of_process();
     tls.trusted = tls.trusted.or_else(|| environment.truststore());
     let tls = match Client::open(&tls, fs) {
@@ -284,13 +287,13 @@ fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilde
         }
         opened => opened,
     };
-    let tls = Arc::unwrap_or_clone(tls.map_err(|e| e.to_string())?.config());
+    let tls = Arc::unwrap_or_clone(tls.map_err(|e| Failure::Tls(e.to_string()))?.config());
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .dns_resolver(SharedResolver)
         .user_agent(USER_AGENT)
         .referer(false);
-    environment.apply_proxies(client, url)
+    Ok(environment.apply_proxies(client, url)?)
 }
 
 /// A client for many and long requests, to `endpoint` or to a cloud provider. Its caller times
@@ -301,8 +304,8 @@ pub(super) fn pooled_client(
 ) -> Result<reqwest::Client, String> {
     let url = parse(endpoint.unwrap_or("https://provider"))?;
     let tls = Tls::of(&|_| None).map_err(|broken| format!("{broken:?}"))?;
-    let client = builder(&url, tls, fs)?.connect_timeout(TIMEOUT / 4);
-    client.redirect(Policy::none()).http1_only().build().map_err(describe)
+    let client = builder(&url, tls, fs).map_err(|e| e.to_string())?.connect_timeout(TIMEOUT / 4);
+    client.redirect(Policy::none()).http1_only().build().map_err(|e| classify(e).to_string())
 }
 
 /// Whether the redirect to `next` may be followed after the requests to `previous`.
@@ -320,9 +323,9 @@ fn check_redirect(previous: &[Url], next: &Url, has_credentials: bool) -> Result
 }
 
 /// The error with its causes, which reqwest's own message leaves out.
-fn describe(error: reqwest::Error) -> String {
+fn classify(error: reqwest::Error) -> Failure {
     if error.is_timeout() {
-        return format!("no complete response within {} s", TIMEOUT.as_secs());
+        return format!("no complete response within {} s", TIMEOUT.as_secs()).into();
     }
     let error = error.without_url();
     let mut messages = Vec::new();
@@ -330,7 +333,7 @@ fn describe(error: reqwest::Error) -> String {
     while let Some(cause) = next {
         if let Some(failure) = cause.downcast_ref::<rustls::Error>() {
             let why = check_openssl().err().unwrap_or_else(|| explain(failure));
-            return format!("SSL handshake failed: {why}");
+            return Failure::Tls(format!("SSL handshake failed: {why}"));
         }
         // The `source` of an `io::Error` skips the error that it wraps.
         next = match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
@@ -341,7 +344,7 @@ fn describe(error: reqwest::Error) -> String {
             }
         };
     }
-    messages.join(": ")
+    Failure::Failed(messages.join(": "))
 }
 
 #[cfg(test)]
