@@ -18,9 +18,8 @@ use crate::{
         order::{Expire, Kind, Now},
     },
     restore::watch,
-    tier::REPAIR_COMMAND,
     tools::output,
-    wire::tier::{TierResponse, TieredTopic, action},
+    wire::tier::{TierResponse, action},
 };
 
 /// Write, check and expire the cluster's restore points. `vltava restore list` shows them.
@@ -90,13 +89,6 @@ fn describe_broker(id: i32, state: Option<&TierResponse>) -> Value {
     })
 }
 
-/// The missing and corrupt objects of `topic`. Version 0.5.0 marks them only by its advice.
-fn defects_of(topic: &TieredTopic) -> Vec<String> {
-    topic.defects.clone().unwrap_or_else(|| {
-        topic.problems.iter().filter(|why| why.contains(REPAIR_COMMAND)).cloned().collect()
-    })
-}
-
 /// What the brokers say. One that does not respond is a problem: it may be the one that knows.
 async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<Report, String> {
     let (mut report, mut all) = (Report::default(), Vec::new());
@@ -125,7 +117,7 @@ async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<R
                 }
 
                 // A listing does not show the corrupt segments that brokers have come across.
-                let defects = state.topics.iter().flat_map(defects_of);
+                let defects = state.topics.iter().flat_map(|topic| topic.defects.iter().flatten());
                 report.problems.extend(defects.map(|why| format!("broker {id}: {why}")));
 
                 let status = Box::pin(checked_status(admin.manager(), &broker, &state, wait)).await;
@@ -208,21 +200,4 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     let done = vltava_client::admin::run(async { Ok(execute(command, &mut data).await) });
     done.unwrap_or_else(|e| Err(text(e)))
         .map_or_else(|why| fail(&why), |report| show(&report, data))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_older_brokers_defects_are_recognized_by_their_text() {
-        let advised = "t-0: its list is corrupt: run `vltava bucket repair`";
-        let reworded = "t-1: an object is gone";
-        let problems = vec![advised.to_owned(), reworded.to_owned()];
-        let older = TieredTopic { problems, ..Default::default() };
-        assert_eq!(defects_of(&older), [advised]);
-
-        let current = TieredTopic { defects: Some(vec![reworded.to_owned()]), ..older };
-        assert_eq!(defects_of(&current), [reworded]);
-    }
 }

@@ -23,7 +23,6 @@ use crate::{
     metadata::{
         Image,
         acls::{Operation, ResourceKind},
-        backup::CHECK_UNFINISHED,
         tiers::{Head, Key},
     },
     net::{PeerClient, PeerConfig},
@@ -131,10 +130,7 @@ pub(super) async fn status_for(broker: &Broker, caller: &Caller, request: &TierR
                 status.problems.extend(findings.problems);
                 status.notes.extend(findings.notes);
             }
-            Err(_) => {
-                status.pending_check = number;
-                status.notes.push(CHECK_UNFINISHED.to_owned());
-            }
+            Err(_) => status.pending_check = number,
         }
     }
     status.encode_to_vec().into()

@@ -80,7 +80,7 @@ pub use self::{
 };
 
 /// What a topic's problem names if a remote segment is missing or corrupt.
-pub const REPAIR_COMMAND: &str = "vltava bucket repair";
+pub(crate) const REPAIR_COMMAND: &str = "vltava bucket repair";
 
 /// How the problem of a restored partition ends that only the operator can resolve.
 pub const SKIP_DEFECTS: &str = "repeat `vltava restore run` with --accept missing-records";

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{Admin, AdminError, partitions::address};
 use crate::{
-    metadata::backup::{CHECK_UNFINISHED, Status},
+    metadata::backup::Status,
     partial::{Gap, Partial},
     wire::{
         api::metadata::DescribeClusterBroker,
@@ -45,11 +45,7 @@ pub async fn checked_status(
     let mut status = Status::read(&probed.backup);
     let why = loop {
         if status.pending_check == 0 {
-            // Version 0.5.0 sends only the note.
-            if !status.notes.iter().any(|note| note == CHECK_UNFINISHED) {
-                return Partial::new(status, None);
-            }
-            break "the broker's version gives up after 4 s: run `vltava restore plan`".to_owned();
+            return Partial::new(status, None);
         } else if !probed.problem.is_empty() {
             break "the broker cannot use the bucket".to_owned();
         } else if began.elapsed() >= limit {
@@ -63,6 +59,5 @@ pub async fn checked_status(
         }
     };
 
-    status.notes.retain(|note| note != CHECK_UNFINISHED);
     Partial::new(status, [Gap::unchecked(SUBJECT, why)])
 }

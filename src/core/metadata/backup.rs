@@ -20,11 +20,6 @@ use crate::{
     },
 };
 
-/// The note in a [`Status`] whose check of the bucket has not ended. Version 0.5.0 sends only this
-/// text, and its tools print it.
-pub const CHECK_UNFINISHED: &str =
-    "its objects are too many to be checked now: run `vltava restore plan`";
-
 /// A change of [`Backups`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum BackupRecord {

@@ -104,11 +104,7 @@ fn field(problem: &Problem) -> Option<String> {
         return Some("template.kafkaContainer.env".to_owned());
     }
 
-    // A setting that cannot be enforced has its key at the start of the rule.
-    let key = match problem.key.as_str() {
-        "" => problem.rule.split_once(": ").map(|(key, _)| key).filter(|key| !key.contains(' '))?,
-        key => key,
-    };
+    let key = problem.key.as_str();
     if let Some(rest) = key.strip_prefix("listener.name.") {
         let (name, _port) = rest.split('.').next()?.rsplit_once('-')?;
         let is_internal = ["controlplane", "replication"].contains(&name);

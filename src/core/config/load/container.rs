@@ -475,6 +475,8 @@ fn cluster_id(sources: &Sources<'_>) -> Result<Option<(String, String)>, String>
 /// Names the variables that would give what `problem` misses.
 pub fn explain(problem: &mut Problem) {
     if problem.origin.is_none()
+        // Its fix names another key.
+        && super::unenforced::class_row(&problem.key).is_none()
         && let Some(Key { name, .. }) = key_of(&problem.key)
     {
         problem.rule = format!("{} ({})", problem.rule, environment::like("KAFKA_", name));

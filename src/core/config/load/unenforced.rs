@@ -44,8 +44,11 @@ pub(super) fn problems(given: &BTreeMap<&str, &str>, sources: &Sources<'_>) -> V
     }
     let waived = split_list(given.get(WAIVED).copied().unwrap_or_default());
     found.retain(|(name, _)| !waived.iter().any(|waived| waived == name));
-    let problem = |(name, why): (&str, String)| {
-        Problem::of_all(format!("{name}: {why}, or start without it by adding {name} to {WAIVED}"))
+    let problem = |(name, why): (&str, String)| Problem {
+        origin: None,
+        key: name.to_owned(),
+        value: None,
+        rule: format!("{why}, or start without it by adding {name} to {WAIVED}"),
     };
     found.into_iter().map(problem).collect()
 }
@@ -85,19 +88,25 @@ fn java_properties(
     .flatten()
 }
 
-/// Whether `name` selects a Java class that decides who gets in, and `class` is not built in.
-#[must_use]
-pub fn is_custom_class(name: &str, class: &str) -> bool {
-    CLASSES.iter().any(|(key, built_in)| {
+/// The row of [`CLASSES`] for `name`, if that selects a Java class that decides who gets in.
+pub(super) fn class_row(name: &str) -> Option<(&'static str, &'static [&'static str])> {
+    CLASSES.into_iter().find(|(key, _)| {
         let Some(prefix) = name.strip_suffix(key) else { return false };
         let of_listener = prefix.starts_with("listener.name.");
-        let applies = match *key {
+        match *key {
             // Kafka reads it only with a prefix, and `config/oauth` checks that of OAUTHBEARER.
             HANDLER => of_listener && !prefix.ends_with(".oauthbearer."),
             _ => of_listener || prefix.is_empty(),
-        };
+        }
+    })
+}
+
+/// Whether `name` selects a Java class that decides who gets in, and `class` is not built in.
+#[must_use]
+pub fn is_custom_class(name: &str, class: &str) -> bool {
+    class_row(name).is_some_and(|(key, built_in)| {
         let is_built_in = class.strip_prefix(PACKAGE).is_some_and(|c| built_in.contains(&c))
-            || (*key, class) == ("principal.builder.class", strimzi::PRINCIPAL_BUILDER);
-        applies && !class.is_empty() && !is_built_in
+            || (key, class) == ("principal.builder.class", strimzi::PRINCIPAL_BUILDER);
+        !class.is_empty() && !is_built_in
     })
 }
