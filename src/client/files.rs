@@ -1,6 +1,6 @@
 //! A client's properties file, the files that it names, and the environment.
 
-use std::{collections::BTreeMap, ffi::OsString, path::Path};
+use std::{collections::BTreeMap, ffi::OsString, path::Path, sync::Arc};
 
 use crate::{
     base::ports::Fs,
@@ -9,6 +9,7 @@ use crate::{
         load::{given, text},
         oauth::strimzi,
     },
+    net::fetch::kubernetes::PodReader,
     notice::note,
     os::OsFs,
 };
@@ -35,6 +36,16 @@ fn decode(raw: OsString) -> String {
     raw.into_string().unwrap_or_else(|raw| text::decode(raw.into_encoded_bytes()))
 }
 
+/// What this process adds to a configuration file: its variables, its files and its pod's objects.
+pub fn host_sources() -> Sources<'static> {
+    Sources {
+        environment: environment(),
+        files: Some(&OsFs),
+        kubernetes: Some(Arc::new(PodReader(Arc::new(OsFs)))),
+        ..Sources::default()
+    }
+}
+
 /// The keys and values of a client's file (`--command-config`). Warnings become notices.
 ///
 /// # Errors
@@ -42,8 +53,7 @@ fn decode(raw: OsString) -> String {
 pub fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let text = read_text(path, FILE_BYTES_MAX)?;
     let name = path.display().to_string();
-    let (environment, files) = (environment(), Some(&OsFs as &dyn Fs));
-    let sources = Sources { path: &name, text: &text, environment, files, ..Sources::default() };
+    let sources = Sources { path: &name, text: &text, ..host_sources() };
     let (mut properties, warnings) = given::client_properties(&sources)?;
     let values = properties.values().map(String::as_str);
     // Files of broker configs are read here too, and must not get the environment's secrets.

@@ -2,11 +2,10 @@
 
 use std::path::Path;
 
-use super::args::{environment, read_text};
-use crate::{
-    config::{Problem, ServerConfig, Sources, load::Problems},
-    os::OsFs,
-};
+use vltava_client::files::host_sources;
+
+use super::args::read_text;
+use crate::config::{Problem, ServerConfig, Sources, load::Problems};
 
 /// Longest configuration file, in bytes.
 pub const CONFIG_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -27,21 +26,18 @@ pub fn load_for_storage(path: &Path) -> Result<ServerConfig, String> {
     load_with(path, Vec::new(), ServerConfig::load_for_storage)
 }
 
-fn load_with<T>(
+/// Calls `load` with the file at `path` under the environment and `overrides`.
+///
+/// # Errors
+/// All mistakes, one a line.
+pub fn load_with<T>(
     path: &Path,
     overrides: Vec<String>,
     load: fn(&Sources<'_>) -> Result<T, Problems>,
 ) -> Result<T, String> {
     let text = read_text(path, CONFIG_BYTES_MAX)?;
     let name = path.display().to_string();
-    let sources = Sources {
-        path: &name,
-        text: &text,
-        environment: environment(),
-        overrides,
-        files: Some(&OsFs),
-        container: None,
-    };
+    let sources = Sources { path: &name, text: &text, overrides, ..host_sources() };
     load(&sources).map_err(|problems| problems.to_string())
 }
 

@@ -12,6 +12,8 @@ use std::{
     time::Duration,
 };
 
+use vltava_client::files::host_sources;
+
 use super::{
     container_controller,
     container_node::{self, Invocation, Start},
@@ -112,7 +114,7 @@ fn with_config<T>(
     then: impl FnOnce(&Sources<'_>, ServerConfig, Vec<String>) -> Result<T, String>,
 ) -> Result<T, String> {
     let loaded = with_variables(environment(), edited, |sources| {
-        let (config, warnings) = kubernetes::with_retries(|| load(sources))?;
+        let (config, warnings) = kubernetes::with_retries(sources, load)?;
         Ok(then(sources, config, warnings))
     });
     loaded.inspect_err(|_| container_user::retry_as_volume_user())?
@@ -131,8 +133,7 @@ fn check() -> Result<(), String> {
             text: &read_config(&file)?,
             environment,
             overrides,
-            files: Some(&OsFs),
-            container: None,
+            ..host_sources()
         })?,
     };
     health_check::ask(&config)
@@ -252,8 +253,8 @@ fn with_variables<T>(
         text: &text,
         environment,
         overrides: edited.map(edits).transpose()?.unwrap_or_default(),
-        files: Some(&OsFs),
         container: Some(Container { mounts: &mounts }),
+        ..host_sources()
     })
 }
 

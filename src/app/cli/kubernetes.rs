@@ -1,14 +1,20 @@
 //! Reads the Kubernetes objects that a configuration names. A node that starts waits for the API
 //! server; a tool, or a running node, makes one attempt.
 
-use std::{cell::Cell, sync::Arc, thread, time::Duration};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     base::ports::Fs,
-    config::load::kubernetes::{Data, Object},
-    net::fetch::kubernetes::{Account, ReadError},
+    config::{
+        Sources,
+        load::kubernetes::{Data, Object, Reader},
+    },
+    net::fetch::kubernetes::{Account, ReadError, with_account},
     os::OsFs,
     tools::output::note,
 };
@@ -17,7 +23,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 const STOPPED: &str = "stopped by a signal while waiting for the Kubernetes API server";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RetryPolicy {
     OneAttempt,
     Unlimited,
@@ -25,38 +31,39 @@ enum RetryPolicy {
     Stopped,
 }
 
-thread_local!(static POLICY: Cell<RetryPolicy> = const { Cell::new(RetryPolicy::OneAttempt) });
+#[derive(Debug)]
+struct RetryingReader(Mutex<RetryPolicy>);
 
-/// Runs `load`, which waits for the API server for as long as that takes.
-pub(super) fn with_retries<T>(load: impl FnOnce() -> T) -> T {
-    POLICY.set(RetryPolicy::Unlimited);
-    let loaded = load();
-    POLICY.set(RetryPolicy::OneAttempt);
+/// Runs `load` on `sources`, and lets it wait for the API server for as long as that takes.
+pub(super) fn with_retries<T>(sources: &Sources<'_>, load: impl FnOnce(&Sources<'_>) -> T) -> T {
+    let reader = Arc::new(RetryingReader(Mutex::new(RetryPolicy::Unlimited)));
+    let shared: Arc<dyn Reader> = reader.clone();
+    let loaded = load(&Sources { kubernetes: Some(shared), ..sources.clone() });
+
+    // The running node keeps the reader, for dynamic secrets.
+    *reader.policy() = RetryPolicy::OneAttempt;
     loaded
 }
 
-/// The reader of the config providers.
-pub(super) fn read(object: &Object) -> Result<Data, String> {
-    let policy = POLICY.get();
-    if policy == RetryPolicy::Stopped {
-        return Err(STOPPED.to_owned());
+impl RetryingReader {
+    fn policy(&self) -> MutexGuard<'_, RetryPolicy> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-    let account = Account::of_pod().map_err(|why| format!("cannot read {object}: {why}"))?;
+}
 
-    // On a thread of its own, because the caller's may belong to a runtime.
-    let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(|e| e.to_string())?.block_on(attempts(&account, object, policy))
-    };
-    let read = thread::scope(|scope| scope.spawn(run).join());
-    let read = read.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-    // Errors of dynamic configs omit the cause, since clients see them.
-    let read = read.inspect_err(|why| tracing::warn!("Failed to resolve a placeholder: {why}"))?;
+impl Reader for RetryingReader {
+    fn read(&self, object: &Object) -> Result<Data, String> {
+        let policy = *self.policy();
+        if policy == RetryPolicy::Stopped {
+            return Err(STOPPED.to_owned());
+        }
 
-    read.ok_or_else(|| {
-        POLICY.set(RetryPolicy::Stopped);
-        STOPPED.to_owned()
-    })
+        let read = with_account(object, async |account| attempts(&account, object, policy).await)?;
+        read.ok_or_else(|| {
+            *self.policy() = RetryPolicy::Stopped;
+            STOPPED.to_owned()
+        })
+    }
 }
 
 /// `None` after a signal. The first process of a container ignores those that it does not handle.

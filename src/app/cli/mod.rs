@@ -34,13 +34,10 @@ mod typo;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
-use crate::{
-    config,
-    tools::{
-        self, args,
-        command::Command,
-        output::{fail, print},
-    },
+use crate::tools::{
+    self, args,
+    command::Command,
+    output::{fail, print},
 };
 
 /// What concerns this machine; the tools that ask a cluster are in [`tools::COMMANDS`].
@@ -141,7 +138,6 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 /// every failure give 1, as Kafka's tools do.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     vltava_client::notice::set_handler(tools::output::note);
-    config::load::kubernetes::set_reader(kubernetes::read);
     let mut words = Vec::with_capacity(args.len());
     for arg in args {
         match arg.into_string() {

@@ -178,8 +178,10 @@ fn with_causes(error: &dyn Error) -> String {
 
 /// The configuration, if this node may start with it.
 fn check(args: &Arguments) -> Result<(ServerConfig, Vec<String>), String> {
-    let load = || server_file::load(&args.file, args.overrides.clone());
-    let (config, warnings) = kubernetes::with_retries(load)?;
+    let (config, warnings) =
+        server_file::load_with(&args.file, args.overrides.clone(), |sources| {
+            kubernetes::with_retries(sources, ServerConfig::load)
+        })?;
     start_check::check_files(&config)?;
     start_check::check_directories(&config, &args.file)?;
     Ok((config, warnings))

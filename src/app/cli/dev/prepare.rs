@@ -9,6 +9,8 @@ use std::{
     thread,
 };
 
+use vltava_client::files::host_sources;
+
 use super::{
     Arguments, HOST, NODES_MAX,
     cluster::Cluster,
@@ -224,8 +226,7 @@ fn load(
         text,
         environment,
         overrides: overrides.to_vec(),
-        files: Some(&OsFs),
-        container: None,
+        ..host_sources()
     };
 
     let by_option = |text: &str| text.replace("--override", "--config");

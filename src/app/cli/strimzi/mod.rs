@@ -9,6 +9,8 @@ mod kafka;
 
 use std::{collections::BTreeMap, path::Path, process::ExitCode, sync::Arc};
 
+use vltava_client::files::host_sources;
+
 use super::{container_user, kubernetes, server, start_check, storage};
 use crate::{
     config::{
@@ -38,7 +40,8 @@ pub(super) fn start() -> Result<ExitCode, String> {
     with_sources(|sources, keys| {
         kafka::start_if_its_node(keys, sources.text)?;
 
-        let (config, warnings) = kubernetes::with_retries(|| configure(sources, keys))?;
+        let (config, warnings) =
+            kubernetes::with_retries(sources, |sources| configure(sources, keys))?;
         container_user::ensure_writable(&config)?;
         start_check::check_files(&config)?;
         let agent = agent(&config, sources, keys)?;
@@ -72,9 +75,8 @@ fn with_sources<T>(
         path: &path,
         text: &text,
         environment,
-        files: Some(&OsFs),
         overrides: vec!["vltava.quorum.fixed.voters=true".to_owned()],
-        ..Sources::default()
+        ..host_sources()
     };
     then(&sources, &load::raw(&sources, false).map_err(fields::explain)?)
 }

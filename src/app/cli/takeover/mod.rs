@@ -14,6 +14,7 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 use serde_json::{Value, json};
+use vltava_client::files::host_sources;
 
 use self::{node::Node, zookeeper::Zookeeper};
 pub(super) use self::{
@@ -168,13 +169,7 @@ fn with_sources<T>(
         });
     };
     let (path, text) = (file.display().to_string(), args::read_text(file, CONFIG_BYTES_MAX)?);
-    connected(&Sources {
-        path: &path,
-        text: &text,
-        environment: args::environment(),
-        files: Some(&OsFs),
-        ..Sources::default()
-    })
+    connected(&Sources { path: &path, text: &text, ..host_sources() })
 }
 
 impl Exchange {

@@ -37,7 +37,7 @@ pub fn client_properties(
     let given = reader.file(sources.path, sources.text);
     let given: Vec<Given> = given.into_iter().filter_map(|g| reader.meant(g)).collect();
     let mut out = BTreeMap::new();
-    match Providers::new(&by_name(&given), &sources.environment, sources.files) {
+    match Providers::new(&by_name(&given), sources) {
         Ok(providers) => {
             for g in given {
                 if let Some(value) = reader.look_up(&g, &providers) {

@@ -180,6 +180,9 @@ pub struct Sources<'a> {
     pub environment: Vec<(String, String)>,
     /// Where values are looked up that a provider takes from a file; nowhere if not given.
     pub files: Option<&'a dyn Fs>,
+    /// Reads the Secrets and ConfigMaps that providers name. The settings keep it, for dynamic
+    /// secrets.
+    pub kubernetes: Option<Arc<dyn kubernetes::Reader>>,
     /// `key=value` of each `--override`, in order.
     pub overrides: Vec<String>,
     /// Where the variables of Kafka's images count as well.
@@ -242,8 +245,8 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
     loader.reader.problems.extend(migration.map(Problem::of_all));
     loader.reader.problems.extend(unenforced::problems(&known, sources));
     loader.echoes = Echoes::of(&known);
-    loader.providers = Declared::new(&known, &sources.environment);
-    match Providers::new(&known, &sources.environment, sources.files) {
+    loader.providers = Declared::new(&known, sources);
+    match Providers::new(&known, sources) {
         Ok(providers) => given.into_iter().for_each(|g| loader.accept(g, &providers)),
         Err(bad) => loader.reader.bad_providers(bad, &given),
     }
@@ -287,7 +290,7 @@ pub fn raw(sources: &Sources<'_>, resolve: bool) -> Result<BTreeMap<String, Stri
     let mut reader = Reader::default();
     let given = reader.server(sources);
     let known = given::by_name(&given);
-    let providers = Providers::new(&known, &sources.environment, sources.files).ok();
+    let providers = Providers::new(&known, sources).ok();
     let mut all = BTreeMap::new();
     for one in &given {
         let found = providers.as_ref().filter(|_| resolve).and_then(|p| reader.look_up(one, p));

@@ -5,6 +5,7 @@ use std::{
     net::Ipv6Addr,
     path::{Path, PathBuf},
     sync::Arc,
+    thread,
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -15,7 +16,7 @@ use super::{Failure, Request, send};
 use crate::{
     base::ports::Fs,
     config::{
-        load::kubernetes::{Data, Object, ObjectKind},
+        load::kubernetes::{Data, Object, ObjectKind, Reader},
         tls::Tls,
     },
 };
@@ -32,6 +33,41 @@ pub enum ReadError {
     Transient(String),
     /// Somebody must change the pod or the object.
     Permanent(String),
+}
+
+/// Makes one attempt to read an object, with the pod's account from this file system.
+#[derive(Debug)]
+pub struct PodReader(pub Arc<dyn Fs>);
+
+impl Reader for PodReader {
+    fn read(&self, object: &Object) -> Result<Data, String> {
+        with_account(object, async |account| {
+            let read = account.read(object, &self.0).await;
+            read.map_err(|(ReadError::Transient(why) | ReadError::Permanent(why))| why)
+        })
+    }
+}
+
+/// Blocks on `read`, which reads `object` with the pod's account.
+///
+/// # Errors
+/// That of `read`, or this process runs in no pod.
+pub fn with_account<T: Send>(
+    object: &Object,
+    read: impl AsyncFnOnce(Account) -> Result<T, String> + Send,
+) -> Result<T, String> {
+    let account = Account::of_pod().map_err(|why| format!("cannot read {object}: {why}"))?;
+
+    // On a thread of its own, because the caller's may belong to a runtime.
+    let run = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map_err(|e| e.to_string())?.block_on(read(account))
+    };
+    let read = thread::scope(|scope| scope.spawn(run).join());
+    let read = read.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+
+    // Errors of dynamic configs omit the cause, since clients see them.
+    read.inspect_err(|why| tracing::warn!("Failed to resolve a placeholder: {why}"))
 }
 
 /// An API server, and the files of a service account there.

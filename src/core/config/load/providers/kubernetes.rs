@@ -1,12 +1,12 @@
 //! Strimzi's providers of Secrets and ConfigMaps: `${provider:[NAMESPACE/]NAME:KEY}`.
 //!
 //! One load reads each object once, so a certificate and its key are of the same version. This module
-//! does no I/O: the binary sets a [`Reader`], because the released `Sources` can gain no field.
+//! does no I/O: `Sources` has a [`Reader`].
 //!
 //! Strimzi gives an empty value for a key that is missing. Here that is an error: a listener with an
 //! empty truststore would accept client certificates of any public CA.
 
-use std::{cell::RefCell, collections::BTreeMap, fmt, sync::OnceLock};
+use std::{cell::RefCell, collections::BTreeMap, fmt, sync::Arc};
 
 use regex::Regex;
 
@@ -17,14 +17,14 @@ const NAMED_MAX: usize = 20;
 
 /// The values of an object, by key.
 pub type Data = BTreeMap<String, String>;
-/// Reads an object from the API server. Its errors quote no value.
-pub type Reader = fn(&Object) -> Result<Data, String>;
 
-static READER: OnceLock<Reader> = OnceLock::new();
-
-/// Lets the configurations of this process name Kubernetes objects.
-pub fn set_reader(reader: Reader) {
-    READER.get_or_init(|| reader);
+/// Access to the API server.
+pub trait Reader: fmt::Debug + Send + Sync {
+    /// Blocks until `object` is read.
+    ///
+    /// # Errors
+    /// One line, which quotes no value.
+    fn read(&self, object: &Object) -> Result<Data, String>;
 }
 
 /// What a provider reads.
@@ -95,17 +95,21 @@ pub(super) struct Provider {
     kind: ObjectKind,
     /// Between the values of keys that one pattern matches.
     separator: String,
-    reader: Option<Reader>,
+    reader: Option<Arc<dyn Reader>>,
     /// By path.
     read: RefCell<BTreeMap<String, Result<Data, String>>>,
 }
 
 impl Provider {
-    pub(super) fn new(kind: ObjectKind, separator: Option<&str>) -> Self {
+    pub(super) fn new(
+        kind: ObjectKind,
+        separator: Option<&str>,
+        reader: Option<Arc<dyn Reader>>,
+    ) -> Self {
         Self {
             kind,
             separator: separator.unwrap_or("\n").to_owned(),
-            reader: READER.get().copied(),
+            reader,
             read: RefCell::default(),
         }
     }
@@ -114,10 +118,10 @@ impl Provider {
     pub(super) fn look_up(&self, path: &str, pattern: &str) -> Result<String, String> {
         let object = Object::parse(self.kind, path)?;
         let glob = glob(pattern).ok_or_else(|| format!("\"{pattern}\" is not a valid pattern"))?;
-        let reader = self.reader.ok_or_else(|| format!("{object} cannot be read here"))?;
+        let reader = self.reader.as_ref().ok_or_else(|| format!("{object} cannot be read here"))?;
 
         let mut read = self.read.borrow_mut();
-        let data = read.entry(path.to_owned()).or_insert_with(|| reader(&object));
+        let data = read.entry(path.to_owned()).or_insert_with(|| reader.read(&object));
         let data = data.as_ref().map_err(String::clone)?;
 
         let matching = data.iter().filter(|(key, _)| glob.is_match(key));
@@ -163,20 +167,30 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+    use crate::{
+        config::load::{Sources, load},
+        os::OsFs,
+    };
 
     thread_local!(static READS: Cell<u32> = const { Cell::new(0) });
 
-    fn read(object: &Object) -> Result<Data, String> {
-        READS.set(READS.get() + 1);
-        if object.name != "ca" {
-            return Err(format!("{object} does not exist"));
+    #[derive(Debug)]
+    struct Secrets;
+
+    impl Reader for Secrets {
+        fn read(&self, object: &Object) -> Result<Data, String> {
+            READS.set(READS.get() + 1);
+            if object.name != "ca" {
+                return Err(format!("{object} does not exist"));
+            }
+            let data =
+                [("old.crt", "OLD"), ("ca.crt", "NEW"), ("ca-crt", "OTHER"), ("ca.key", " \n")];
+            Ok(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
         }
-        let data = [("old.crt", "OLD"), ("ca.crt", "NEW"), ("ca-crt", "OTHER"), ("ca.key", " \n")];
-        Ok(data.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
     }
 
     fn provider(separator: Option<&str>) -> Provider {
-        Provider { reader: Some(read), ..Provider::new(ObjectKind::Secret, separator) }
+        Provider::new(ObjectKind::Secret, separator, Some(Arc::new(Secrets)))
     }
 
     #[test]
@@ -202,6 +216,20 @@ mod tests {
             let told = provider(None).look_up(path, pattern).unwrap_err();
             assert!(told.contains(error) && !told.contains("NEW"), "{told}");
         }
+    }
+
+    #[test]
+    fn a_load_and_its_dynamic_secrets_use_the_reader_of_the_sources() {
+        let text = "config.providers=k8s\n\
+                    config.providers.k8s.class=io.strimzi.kafka.KubernetesSecretConfigProvider\n\
+                    broker.rack=${k8s:ca:ca.crt}\n";
+        let without = Sources { path: "f", text, ..Sources::default() };
+        assert!(load(&without).unwrap_err().to_string().contains("cannot be read here"));
+
+        let sources = Sources { kubernetes: Some(Arc::new(Secrets)), ..without };
+        let settings = load(&sources).unwrap().settings;
+        assert_eq!(settings.get("broker.rack").unwrap().value, "NEW");
+        assert_eq!(settings.resolve("${k8s:ca:old.crt}", &OsFs).as_deref(), Some("OLD"));
     }
 
     #[test]

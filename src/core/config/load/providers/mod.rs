@@ -8,12 +8,13 @@ pub mod kubernetes;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use regex::Regex;
 
-use self::kubernetes::ObjectKind;
-use super::{properties, text};
+use self::kubernetes::{ObjectKind, Reader};
+use super::{Sources, properties, text};
 use crate::base::ports::Fs;
 
 /// Longest file that a value is taken from, in bytes.
@@ -55,11 +56,21 @@ pub(super) struct Providers<'a> {
 
 /// The providers of a node's static configuration, kept for its dynamic secrets. Dynamic configs
 /// cannot declare providers or widen their limits (CVE-2024-31141).
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub(super) struct Declared {
     keys: BTreeMap<String, String>,
     environment: Vec<(String, String)>,
+    kubernetes: Option<Arc<dyn Reader>>,
 }
+
+/// The reader is a means of access, and no part of the configuration.
+impl PartialEq for Declared {
+    fn eq(&self, other: &Self) -> bool {
+        self.keys == other.keys && self.environment == other.environment
+    }
+}
+
+impl Eq for Declared {}
 
 /// The environment has secrets.
 impl std::fmt::Debug for Declared {
@@ -69,19 +80,29 @@ impl std::fmt::Debug for Declared {
 }
 
 impl Declared {
-    pub(super) fn new(given: &BTreeMap<&str, &str>, environment: &[(String, String)]) -> Self {
+    pub(super) fn new(given: &BTreeMap<&str, &str>, sources: &Sources<'_>) -> Self {
         if !given.contains_key(NAMES) {
             return Self::default();
         }
         let keys = given.iter().filter(|(name, _)| is_about_providers(name));
         let keys = keys.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        Self { keys, environment: environment.to_vec() }
+        Self {
+            keys,
+            environment: sources.environment.clone(),
+            kubernetes: sources.kubernetes.clone(),
+        }
     }
 
     /// `None` if a provider fails. The cause is withheld: it could quote a file.
     pub(super) fn resolve(&self, value: &str, files: &dyn Fs) -> Option<String> {
         let keys = self.keys.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        let providers = Providers::new(&keys, &self.environment, Some(files)).ok()?;
+        let sources = Sources {
+            environment: self.environment.clone(),
+            files: Some(files),
+            kubernetes: self.kubernetes.clone(),
+            ..Sources::default()
+        };
+        let providers = Providers::new(&keys, &sources).ok()?;
         Some(providers.resolve(value).ok()?.value.trim_matches(|c| c <= ' ').to_owned())
     }
 }
@@ -100,10 +121,13 @@ impl<'a> Providers<'a> {
     /// Each provider that is not built in, or has a parameter that it cannot have.
     pub(super) fn new(
         given: &BTreeMap<&str, &str>,
-        environment: &'a [(String, String)],
-        files: Option<&'a dyn Fs>,
+        sources: &'a Sources<'a>,
     ) -> Result<Self, Vec<BadProvider>> {
-        let mut out = Self { kinds: BTreeMap::new(), environment, files };
+        let mut out = Self {
+            kinds: BTreeMap::new(),
+            environment: &sources.environment,
+            files: sources.files,
+        };
         let mut bad = Vec::new();
         let names = given.get(NAMES).copied().unwrap_or_default();
         for name in names.split(',').map(str::trim).filter(|n| !n.is_empty()) {
@@ -127,7 +151,8 @@ impl<'a> Providers<'a> {
                     out.allowed(param("allowed.paths")).map(Kind::Directory)
                 }
                 _ if let Some(objects) = ObjectKind::of_class(class) => {
-                    Ok(Kind::Kubernetes(kubernetes::Provider::new(objects, param("separator").1)))
+                    let (separator, reader) = (param("separator").1, sources.kubernetes.clone());
+                    Ok(Kind::Kubernetes(kubernetes::Provider::new(objects, separator, reader)))
                 }
                 _ if class.is_empty() => {
                     Err((class_key, format!("is missing, but {NAMES} lists {name}")))
@@ -268,7 +293,9 @@ mod tests {
         given.extend(classes.iter().map(|(k, v)| (k.as_str(), v.as_str())));
         given.extend(more.iter().copied());
         let environment = [("RACK".to_owned(), "r1".to_owned()), ("PW".to_owned(), "#".to_owned())];
-        let providers = Providers::new(&given, &environment, Some(&OsFs));
+        let sources =
+            Sources { environment: environment.into(), files: Some(&OsFs), ..Sources::default() };
+        let providers = Providers::new(&given, &sources);
         let providers = providers.map_err(|bad| format!("{}: {}", bad[0].key, bad[0].rule))?;
         providers.resolve(value).map(|r| (r.value, r.unknown.len()))
     }
