@@ -19,8 +19,8 @@ use crate::{
     metadata::acls::ResourceKind,
     os::{fs::disk_bytes, process},
     replica::table::ReplicaTable,
-    security::{audit, tls::crl_health},
-    server::{Broker, issuers::introspection_failures},
+    security::audit,
+    server::Broker,
 };
 
 /// A lost disk must not add a time series for each of its partitions.
@@ -217,11 +217,12 @@ fn write_requests(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
 
 /// What can keep clients out, or let revoked ones in.
 fn write_access(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
-    let crls = || crl_health(&subject.certificates).map(|(name, crl)| ([("listener", name)], crl));
+    let crls = || subject.certificates.crl_health().map(|(name, crl)| ([("listener", name)], crl));
     page.each(&t::CRL_EXPIRY, crls().filter_map(|(labels, crl)| Some((labels, crl.next_update?))))?;
     page.each(&t::CRL_RELOAD_FAILED, crls().map(|(labels, crl)| (labels, crl.has_reload_failed)))?;
 
-    let failures = subject.issuers.get().map(|all| introspection_failures(all)).unwrap_or_default();
+    let failures =
+        subject.issuers.get().map(|all| all.introspection_failures()).unwrap_or_default();
     let failures = failures.iter().map(|(name, count)| ([("listener", name.as_str())], *count));
     page.each(&t::INTROSPECTION_FAILURES, failures)?;
 

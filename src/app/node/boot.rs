@@ -11,7 +11,7 @@ use crate::{
     config::{ServerConfig, meta_properties::IdentityError},
     controller::{
         ControllerClient, ControllerDriver, ControllerRegistration, ControllerSettings, Core,
-        Policy, Settings as CoreSettings, TopicDefaults, service_driver, with_fixed_voters,
+        Policy, Settings as CoreSettings, TopicDefaults, service_driver,
     },
     http::strimzi::Agent,
     log::LogDir,
@@ -481,8 +481,8 @@ async fn start_controller(
     let first = Arc::new(first.map_err(|e| NodeError::Bootstrap(e.to_string()))?);
     let core = Core::new(core_settings(config, world, dirs, controllers, bootstrap))
         .with_partitions_max(config.cluster.max_partitions)
-        .with_policy(policy(config, world));
-    let core = with_fixed_voters(core, config.layers.get("vltava.quorum.fixed.voters"));
+        .with_policy(policy(config, world))
+        .with_fixed_voters(config.layers.get("vltava.quorum.fixed.voters"));
     let (driver, handle) =
         ControllerDriver::start(core, Arc::clone(&quorum), Arc::clone(&world.clock));
     let controller = Arc::new(Controller {

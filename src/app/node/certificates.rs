@@ -10,7 +10,7 @@ use crate::{
     net::{Credentials, PeerConfig, Tickets, Tokens},
     node::boot::{NodeError, World},
     quorum::{Dial, LoginDial, TcpDial, TlsDial},
-    security::tls::{Certificates, Renewal, has_keystore_file},
+    security::tls::{Certificates, Renewal},
 };
 
 /// How often files are looked at.
@@ -133,7 +133,7 @@ async fn renew(world: &World, layers: Layers, now: u64) {
 fn warn_of_ends(held: &Certificates, now: u64) {
     for (listener, own) in held.shown().filter(|(_, own)| own.until < now + WARN_BEFORE_S) {
         let (subject, date) = (&own.subject, date(own.until));
-        let fix = if has_keystore_file(held, listener) {
+        let fix = if held.has_keystore_file(listener) {
             "replace the file, which is reloaded without a restart"
         } else {
             "renew it in the Secret or config that it comes from, and restart the node unless \

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, detach, gate::Reason, is_stray, set_sole_replica},
+    log::{Log, detach, gate::Reason, is_stray},
     metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
@@ -233,7 +233,7 @@ impl ReplicaTable {
         let is_copying = |n: &NodeId| new.adding().contains(n) && !new.isr.contains(n);
         let is_sole_replica = new.replicas.iter().all(|n| *n == self.node_id || is_copying(n));
         let applied = slot.update(move |partition| {
-            set_sole_replica(&mut partition.log, is_sole_replica);
+            partition.log.set_sole_replica(is_sole_replica);
             partition.set_head(tier.as_ref(), head);
             partition.set_load(load);
             let led = partition.leads();

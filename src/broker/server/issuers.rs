@@ -33,14 +33,16 @@ pub struct Issuers {
     pub(super) replays: ReplayCache,
 }
 
-/// By listener, the introspections that the provider has failed. Not a method: `Issuers` is released.
-#[must_use]
-pub fn introspection_failures(issuers: &Issuers) -> Vec<(String, u64)> {
-    let all = issuers.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
-    all.iter().map(|(listener, introspector)| (listener.clone(), introspector.failures())).collect()
-}
-
 impl Issuers {
+    /// By listener, the introspections that the provider has failed.
+    #[must_use]
+    pub fn introspection_failures(&self) -> Vec<(String, u64)> {
+        let all = self.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter()
+            .map(|(listener, introspector)| (listener.clone(), introspector.failures()))
+            .collect()
+    }
+
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Arc<KeySet>>> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -99,12 +99,6 @@ pub struct Core {
 /// If the brokers are really gone, each voter yields once, and the last one fences them.
 const YIELD_INTERVAL_MS: i64 = 300_000;
 
-/// `core` under `vltava.quorum.fixed.voters`. Not a method, since the library exports [`Core`].
-#[must_use]
-pub fn with_fixed_voters(core: Core, has_fixed_voters: bool) -> Core {
-    Core { has_fixed_voters, ..core }
-}
-
 impl Core {
     pub(super) fn session_timeout_ms(&self) -> i64 {
         self.settings.session_timeout_ms
@@ -131,6 +125,12 @@ impl Core {
     #[must_use]
     pub fn with_policy(self, policy: Policy) -> Self {
         Self { policy, ..self }
+    }
+
+    /// The same, under `vltava.quorum.fixed.voters`.
+    #[must_use]
+    pub fn with_fixed_voters(self, has_fixed_voters: bool) -> Self {
+        Self { has_fixed_voters, ..self }
     }
 
     /// The voters as they are now. To be called before a `Manage` command, and before

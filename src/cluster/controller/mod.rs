@@ -36,7 +36,7 @@ mod turn;
 
 pub use balance::{Policy, VoterState, Voters};
 pub use command::{Command, Outcome, Refusal, Reply};
-pub use core::{Core, Settings, TopicDefaults, with_fixed_voters};
+pub use core::{Core, Settings, TopicDefaults};
 pub use draft::Draft;
 pub use drivers::lifecycle_driver::Granted;
 pub use drivers::{
@@ -48,5 +48,5 @@ pub use drivers::{
     service_driver,
 };
 pub use partitions::handover::{copies_left, required_copies};
-pub use retries::{Attempt, handle_once};
+pub use retries::Attempt;
 pub use schema::{ConfigSchema, EffectiveConfig};

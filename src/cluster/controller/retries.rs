@@ -28,7 +28,7 @@ use crate::{
     base::{ErrorCode, Now, Uuid},
     metadata::{
         Record,
-        receipts::{self, REPLY_BYTES_MAX, Receipt},
+        receipts::{REPLY_BYTES_MAX, Receipt},
     },
     pb::controller as pb,
 };
@@ -42,52 +42,53 @@ pub struct Attempt {
     pub partial: Option<pb::SubmitReply>,
 }
 
-/// As [`Core::handle`], but a request that was executed before gets the same reply. Not a method,
-/// since the library exports [`Core`].
-pub fn handle_once(
-    core: &mut Core,
-    attempt: Attempt,
-    command: SubmitCommand,
-    draft: &mut Draft,
-    now: Now,
-) -> Outcome {
-    let Some(mut turn) = core.turn(draft, now) else {
-        return Outcome::refused(&Refusal::bare(ErrorCode::NotController));
-    };
-    if is_repeatable(&command) {
-        return turn.submit(command);
-    }
-    if attempt.partial.is_none()
-        && let Some(reply) = turn.stored_reply(attempt.request_id, &command)
-    {
-        return Outcome::of(Reply::Submit(reply));
-    }
-
-    let first_record = turn.draft.records().len();
-    let changes_voters =
-        matches!(command, SubmitCommand::AddVoter(_) | SubmitCommand::RemoveVoter(_));
-    let outcome = if changes_voters {
-        Outcome::submit(0, None, SubmitBody::ChangeVoters(pb::ChangeVotersReply {}))
-    } else {
-        turn.submit(command)
-    };
-    let Some(reply) = outcome.submit_reply() else { return outcome };
-
-    let has_records = turn.draft.records().len() > first_record;
-    let stored = match attempt.partial {
-        None if has_records || changes_voters || results(reply).any(waits) => encode(reply),
-        Some(mut partial) if has_records => {
-            complete(&mut partial, reply);
-            encode(&partial)
+impl Core {
+    /// As [`Self::handle`], but a request that was executed before gets the same reply.
+    pub fn handle_once(
+        &mut self,
+        attempt: Attempt,
+        command: SubmitCommand,
+        draft: &mut Draft,
+        now: Now,
+    ) -> Outcome {
+        let Some(mut turn) = self.turn(draft, now) else {
+            return Outcome::refused(&Refusal::bare(ErrorCode::NotController));
+        };
+        if is_repeatable(&command) {
+            return turn.submit(command);
         }
-        _ => return outcome,
-    };
-    if stored.len() <= REPLY_BYTES_MAX {
-        let receipt = Receipt { request_id: attempt.request_id, reply: stored.into() };
-        turn.draft.push(Record::Receipt(receipt));
-        turn.draft.join_from(first_record);
+        if attempt.partial.is_none()
+            && let Some(reply) = turn.stored_reply(attempt.request_id, &command)
+        {
+            return Outcome::of(Reply::Submit(reply));
+        }
+
+        let first_record = turn.draft.records().len();
+        let changes_voters =
+            matches!(command, SubmitCommand::AddVoter(_) | SubmitCommand::RemoveVoter(_));
+        let outcome = if changes_voters {
+            Outcome::submit(0, None, SubmitBody::ChangeVoters(pb::ChangeVotersReply {}))
+        } else {
+            turn.submit(command)
+        };
+        let Some(reply) = outcome.submit_reply() else { return outcome };
+
+        let has_records = turn.draft.records().len() > first_record;
+        let stored = match attempt.partial {
+            None if has_records || changes_voters || results(reply).any(waits) => encode(reply),
+            Some(mut partial) if has_records => {
+                complete(&mut partial, reply);
+                encode(&partial)
+            }
+            _ => return outcome,
+        };
+        if stored.len() <= REPLY_BYTES_MAX {
+            let receipt = Receipt { request_id: attempt.request_id, reply: stored.into() };
+            turn.draft.push(Record::Receipt(receipt));
+            turn.draft.join_from(first_record);
+        }
+        outcome
     }
-    outcome
 }
 
 /// Whether `command` needs no receipt: a node's report of its own state, which incarnations and
@@ -122,7 +123,7 @@ fn encode(reply: &pb::SubmitReply) -> Vec<u8> {
 impl Turn<'_> {
     /// Reads the draft's image, since the first attempt may be in the same round.
     fn stored_reply(&self, request_id: Uuid, command: &SubmitCommand) -> Option<pb::SubmitReply> {
-        let stored = receipts::find(self.image(), request_id)?;
+        let stored = self.image().stored_reply(request_id)?;
         let mut reply = pb::SubmitReply::decode(stored.clone()).unwrap_or_else(|e| {
             let text = format!("The request was executed, but its result cannot be read: {e}");
             pb::SubmitReply {

@@ -86,7 +86,7 @@ pub use log::{
     detach::detach,
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, Limits as ReadLimits, ReadSlices},
-    retention::{DeletionReason, Expired, delete_read_back},
+    retention::{DeletionReason, Expired},
     tiered::{AbortEntry, Span, read_retained},
     verified::Cursor,
 };
@@ -96,5 +96,5 @@ pub use producers::{
     verification::{Origin, VerificationGuard},
 };
 pub use recovery::opening::{is_postponed, open_or_defer};
-pub use segment::{rescue::set_sole_replica, scan::Scanner};
+pub use segment::scan::Scanner;
 pub use settings::LogConfig;

@@ -73,10 +73,12 @@ impl Receipts {
     }
 }
 
-/// The stored reply to a request. Not a method, since the library exports [`Image`].
-#[must_use]
-pub fn find(image: &Image, request_id: Uuid) -> Option<&Bytes> {
-    image.receipts.replies.get(&request_id)
+impl Image {
+    /// The stored reply to a request.
+    #[must_use]
+    pub fn stored_reply(&self, request_id: Uuid) -> Option<&Bytes> {
+        self.receipts.replies.get(&request_id)
+    }
 }
 
 #[cfg(test)]
@@ -107,7 +109,7 @@ mod tests {
             // The last is written twice, and counts once.
             let records = (0..=count).chain([count]).map(|number| receipt(number, bytes));
             let image = image_of(Position::START, records).unwrap();
-            assert!(find(&image, id(0)).is_none() && find(&image, id(1)).is_some());
+            assert!(image.stored_reply(id(0)).is_none() && image.stored_reply(id(1)).is_some());
             assert_eq!(image_of(Position::START, image.to_records()).unwrap(), image);
         }
     }

@@ -8,7 +8,7 @@ use vltava_app::base::{ErrorCode, Mono, NodeId, Now, Uuid};
 use vltava_app::controller::command::{SubmitBody, SubmitCommand};
 use vltava_app::controller::{
     Attempt, Command, ConfigSchema, Core, Draft, EffectiveConfig, Policy, Reply, Settings,
-    TopicDefaults, handle_once,
+    TopicDefaults,
 };
 use vltava_app::metadata::configs::Properties;
 use vltava_app::metadata::{
@@ -208,7 +208,7 @@ impl World {
     ) -> pb::SubmitReply {
         let mut draft = Draft::new(self.loader.image());
         let now = self.now();
-        let outcome = handle_once(&mut self.core, attempt, command, &mut draft, now);
+        let outcome = self.core.handle_once(attempt, command, &mut draft, now);
         self.commit(draft);
         match outcome.settle(self.loader.image()) {
             Reply::Submit(reply) => reply,

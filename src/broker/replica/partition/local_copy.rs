@@ -15,7 +15,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use super::{Partition, follower::FetchedPartition};
 use crate::{
     base::{Mono, NodeId, Now, Offset},
-    log::{LogConfig, LogError, delete_read_back, integrity::read_back::RemoteReadBack},
+    log::{LogConfig, LogError, integrity::read_back::RemoteReadBack},
     metadata::tiers::Head,
     pb::tier::Segment,
     tier::{list::Summarized as _, names},
@@ -225,7 +225,7 @@ impl Partition {
             return Ok(false);
         }
         let is_covered = self.first_expired(now)?.is_some_and(|due| due.start >= from);
-        let is_deleted = is_covered && delete_read_back(&mut self.log, read_back, now)?.is_some();
+        let is_deleted = is_covered && self.log.delete_read_back(read_back, now)?.is_some();
         self.local_copy().is_due = is_deleted;
         if is_deleted {
             self.log_start_moved();

@@ -24,9 +24,9 @@ use crate::{
         command::{Command, Outcome, Refusal, Reply, SubmitCommand},
         core::Core,
         draft::Draft,
-        retries::{Attempt, handle_once},
+        retries::Attempt,
     },
-    metadata::{Image, Update, receipts},
+    metadata::{Image, Update},
     pb::controller as pb,
     quorum::{
         Leadership, MetadataSource as _, PeerCheck, ProposeError, Quorum, Subscription, Successor,
@@ -114,7 +114,7 @@ impl ControllerHandle {
         let redundant = [ErrorCode::DuplicateVoter, ErrorCode::VoterNotFound];
         let is_retry = redundant.iter().any(|code| reply.error == i32::from(code.code()))
             && !quorum_driver::is_outstanding(&self.quorum, &command)
-            && receipts::find(&self.image(), request_id).is_some();
+            && self.image().stored_reply(request_id).is_some();
         if is_retry { self.decide(Some(request_id), command, None).await } else { reply }
     }
 
@@ -443,7 +443,7 @@ impl Run {
                 }
                 let outcome = match (ask.command, ask.attempt) {
                     (Command::Submit(command), Some(attempt)) => {
-                        handle_once(&mut self.core, attempt, command, &mut draft, now)
+                        self.core.handle_once(attempt, command, &mut draft, now)
                     }
                     (command, _) => self.core.handle(command, &mut draft, now),
                 };

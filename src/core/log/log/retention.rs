@@ -144,20 +144,19 @@ pub(super) fn newest_ms(
     Ok(newest)
 }
 
-/// Applies the local retention of a tiered log, as far as `read_back` reaches. Not a method, since
-/// the library exports [`Log`].
-///
-/// # Errors
-/// As [`Log::delete_expired`].
-pub fn delete_read_back(
-    log: &mut Log,
-    read_back: RemoteReadBack,
-    now: Now,
-) -> Result<Option<Expired>, LogError> {
-    log.expire(read_back.end, Some(read_back), now)
-}
-
 impl Log {
+    /// Applies the local retention of a tiered log, as far as `read_back` reaches.
+    ///
+    /// # Errors
+    /// As [`Self::delete_expired`].
+    pub fn delete_read_back(
+        &mut self,
+        read_back: RemoteReadBack,
+        now: Now,
+    ) -> Result<Option<Expired>, LogError> {
+        self.expire(read_back.end, Some(read_back), now)
+    }
+
     /// Deletes the segments that settings and log start offset no longer ask for, never beyond
     /// `high_watermark`. If all go, an empty one is begun first. Their files vanish after
     /// `file.delete.delay.ms`, by [`LogDir::remove_due`](crate::log::LogDir::remove_due).

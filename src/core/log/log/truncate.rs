@@ -263,7 +263,7 @@ mod tests {
     use crate::base::ports::Fs;
     use crate::log::fixture::{append, at, dir, new_log, open, read_all, remove_all, sim, small};
     use crate::log::integrity::read_back::confirm_remote;
-    use crate::log::{DeletionReason, LogConfig, Recovery, delete_read_back};
+    use crate::log::{DeletionReason, LogConfig, Recovery};
     use crate::testing::{batches::Batch, fs::SimFs};
 
     /// Two batches of two records a segment.
@@ -387,9 +387,9 @@ mod tests {
         let fs = sim(1);
         // The segments below offset 8 are due.
         let mut log = filled(&fs, &LogConfig { retention_bytes: 3000, ..small() });
-        assert_eq!(delete_read_back(&mut log, confirm_remote(3), at(100)).unwrap(), None);
+        assert_eq!(log.delete_read_back(confirm_remote(3), at(100)).unwrap(), None);
 
-        let gone = delete_read_back(&mut log, confirm_remote(7), at(100)).unwrap().unwrap();
+        let gone = log.delete_read_back(confirm_remote(7), at(100)).unwrap().unwrap();
         assert_eq!((gone.segments, gone.log_start), (1, 4));
     }
 

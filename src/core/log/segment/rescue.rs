@@ -71,13 +71,12 @@ enum Next {
     CatchUp(Arc<dyn File>, u64),
 }
 
-/// Records whether no other replica could repair `log`. Not a method, since the library exports
-/// [`Log`].
-pub const fn set_sole_replica(log: &mut Log, is_sole_replica: bool) {
-    log.integrity.is_sole_replica = is_sole_replica;
-}
-
 impl Log {
+    /// Records whether no other replica could repair this log.
+    pub const fn set_sole_replica(&mut self, is_sole_replica: bool) {
+        self.integrity.is_sole_replica = is_sole_replica;
+    }
+
     /// Those of the segments at `positions` that only their descriptors still have.
     pub(in crate::log) fn find_deleted(
         &mut self,
@@ -334,7 +333,7 @@ mod tests {
         ];
         for fault in faults {
             let (fs, log) = deleted();
-            set_sole_replica(&mut log.borrow_mut(), true);
+            log.borrow_mut().set_sole_replica(true);
             fault(&fs, log.borrow().size());
             let found = log.borrow_mut().find_deleted(0..1).unwrap();
             assert!(found.into_iter().try_for_each(|deleted| deleted.rescue(&log)).is_err());

@@ -193,19 +193,19 @@ impl Certificates {
             })
         })
     }
-}
 
-/// The state of the CRLs of each listener that has some. Not a method: `Certificates` is released.
-pub fn crl_health(certificates: &Certificates) -> impl Iterator<Item = (&str, CrlHealth)> {
-    let held = certificates.held.iter();
-    held.filter_map(|(name, held)| Some((name.as_str(), held.crls.as_ref()?.health())))
-}
+    /// The state of the CRLs of each listener that has some.
+    pub fn crl_health(&self) -> impl Iterator<Item = (&str, CrlHealth)> {
+        let held = self.held.iter();
+        held.filter_map(|(name, held)| Some((name.as_str(), held.crls.as_ref()?.health())))
+    }
 
-/// Whether the keystore of a listener is a file, and not PEM text from a config or a Secret.
-#[must_use]
-pub fn has_keystore_file(certificates: &Certificates, listener: &str) -> bool {
-    let Some(held) = certificates.held.get(listener) else { return false };
-    held.seen().tls.own.as_ref().is_some_and(|store| matches!(store.place, Place::File(_)))
+    /// Whether the keystore of a listener is a file, and not PEM text from a config or a Secret.
+    #[must_use]
+    pub fn has_keystore_file(&self, listener: &str) -> bool {
+        let Some(held) = self.held.get(listener) else { return false };
+        held.seen().tls.own.as_ref().is_some_and(|store| matches!(store.place, Place::File(_)))
+    }
 }
 
 impl Held {

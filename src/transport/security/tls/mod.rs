@@ -33,7 +33,7 @@ pub use self::{
     certificate::Certificate,
     client::Client,
     failures::explain,
-    held::{Certificates, Renewal, crl_health, has_keystore_file},
+    held::{Certificates, Renewal},
     key::check_openssl,
     revocation::CrlHealth,
     server::Server,
