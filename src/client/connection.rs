@@ -42,9 +42,10 @@ impl Connection {
             connect_timeout: common.request_timeout.min(PeerConfig::default().connect_timeout),
             request_timeout: common.request_timeout,
             receive_buffer_bytes: common.receive_buffer_bytes,
+            credentials: common.credentials.clone(),
             ..PeerConfig::default()
         };
-        let peer = common.identity.connect(&to.0, to.1, config).await?;
+        let peer = PeerClient::connect(&to.0, to.1, &config).await?;
         let client_id = common.client_id.as_str().into();
         let (address, metrics) = (to.clone(), common.metrics.clone());
         metrics.record(sensors::CONNECTIONS, 1.0);

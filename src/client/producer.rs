@@ -59,21 +59,21 @@ impl<T: Send + 'static> Producer<T> {
         properties: &Properties,
         listener: impl Fn(Delivery<'_>, Vec<T>) + Send + Sync + 'static,
     ) -> Result<Self, ClientError> {
-        Self::with_identity(properties, None, listener)
+        Self::with_credentials(properties, None, listener)
     }
 
-    /// The same, with `identity` in place of the credentials that the properties name.
+    /// The same, with `credentials` in place of those that the properties name.
     ///
     /// # Errors
     /// As [`Self::new`].
-    pub fn with_identity(
+    pub fn with_credentials(
         properties: &Properties,
-        identity: Option<crate::net::Identity>,
+        credentials: Option<crate::net::Credentials>,
         listener: impl Fn(Delivery<'_>, Vec<T>) + Send + Sync + 'static,
     ) -> Result<Self, ClientError> {
         let (read, common) = (Reader(properties), Common::new(properties, "producer")?);
-        let identity = identity.unwrap_or(common.identity);
-        let cluster = Cluster::new(Common { identity, ..common })?;
+        let credentials = credentials.unwrap_or(common.credentials);
+        let cluster = Cluster::new(Common { credentials, ..common })?;
         let (terms, sending) = (gathering(read)?, sending(read)?);
         let limits = Limits {
             block_max: read.ms("max.block.ms", 60_000)?,

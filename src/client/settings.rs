@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
 use super::ClientError;
-use crate::{admin::credentials, net::Identity, sensors::Metrics};
+use crate::{admin::credentials, net::Credentials, sensors::Metrics};
 
 /// Keys of Java's clients, and their values.
 pub type Properties = BTreeMap<String, String>;
@@ -71,7 +71,7 @@ pub(super) fn bad(key: &str, value: &str, rule: &str) -> ClientError {
 /// What all clients have.
 #[derive(Debug, Clone)]
 pub(super) struct Common {
-    pub(super) identity: Identity,
+    pub(super) credentials: Credentials,
     pub(super) servers: String,
     pub(super) client_id: String,
     pub(super) request_timeout: Duration,
@@ -95,7 +95,7 @@ impl Common {
         Ok(Self {
             creates_topics: kind == "producer" || read.flag("allow.auto.create.topics", true)?,
             metrics: Metrics::new(kind, &client_id),
-            identity: credentials::of_client(properties).map_err(ClientError::Usage)?.into(),
+            credentials: credentials::of_client(properties).map_err(ClientError::Usage)?,
             servers: read.get("bootstrap.servers", String::new())?,
             client_id,
             request_timeout: read.ms("request.timeout.ms", 30_000)?,

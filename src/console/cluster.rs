@@ -177,7 +177,7 @@ impl<'a> Cluster<'a> {
         let mut admin = self.page.admin_at(format!("{host}:{port}"), 0)?;
         let is_suspect = !self.is_patient && self.page.lock_suspects().contains(&id);
         let limit = if is_suspect { RECONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
-        match crate::net::steps::within(limit, Box::pin(admin.versions())).await {
+        match admin.steps().within(limit, Box::pin(admin.versions())).await {
             Ok(Ok(_)) => {
                 self.page.lock_suspects().remove(&id);
                 Ok(admin)

@@ -76,7 +76,7 @@ use crate::{
         TopicAuthorizationFailed, UnknownTopicOrPartition,
     },
     config::http::SchemaRegistry,
-    net::{Credentials, Identity},
+    net::Credentials,
 };
 use admin::{Admin, AdminError, Bootstrap, ClientProperties};
 
@@ -93,7 +93,7 @@ pub type Reasons = Vec<(String, u64)>;
 /// The page of one cluster.
 pub struct Page {
     bootstrap: String,
-    identity: Identity,
+    credentials: Credentials,
     /// Known from the first response of this node.
     cluster_id: OnceLock<String>,
     name: Option<String>,
@@ -148,7 +148,7 @@ impl Page {
     ) -> Self {
         Self {
             bootstrap,
-            identity: Identity::default(),
+            credentials: Credentials::default(),
             cluster_id: OnceLock::new(),
             name: None,
             doctor: None,
@@ -196,7 +196,7 @@ impl Page {
     /// The same, logging in where it asks.
     #[must_use]
     pub fn coming_in(self, credentials: Credentials) -> Self {
-        Self { identity: credentials.into(), ..self }
+        Self { credentials, ..self }
     }
 
     /// The answer to GET `path`, with what follows the question mark.
@@ -276,7 +276,7 @@ impl Page {
 
     fn admin_at(&self, address: String, retry_ms: u64) -> Result<Admin, AdminError> {
         let properties = ClientProperties::read(None).map_err(AdminError::Usage)?;
-        let properties = properties.within(retry_ms).coming_in(self.identity.clone());
+        let properties = properties.within(retry_ms).coming_in(self.credentials.clone());
         Ok(Admin::new(&Bootstrap::Servers(address), properties)?.silent())
     }
 

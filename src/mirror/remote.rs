@@ -19,7 +19,6 @@ use super::{
 use crate::{
     admin::{Address, Admin, AdminError},
     base::Uuid,
-    net::steps,
     wire::api::metadata::MetadataResponse,
 };
 
@@ -120,8 +119,9 @@ impl Remote {
         let mut client = client.unwrap_or_else(once);
         self.probe.spawn(async move {
             let request = brokers_request();
+            let steps = client.steps();
             let call = Box::pin(client.ask_node(&address, &request));
-            let response = steps::within(PROBE_TIMEOUT, call).await;
+            let response = steps.within(PROBE_TIMEOUT, call).await;
             Some(Probe { response: response.ok()?.ok()?, client, broker, address })
         });
     }

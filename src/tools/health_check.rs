@@ -10,7 +10,7 @@ use super::{
 use crate::{
     base::ErrorCode,
     config::{SecurityProtocol, ServerConfig, load::container::InitialTopic},
-    net::steps,
+    net::Steps,
     os::marker::Marker,
     wire::api::topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest},
 };
@@ -173,7 +173,7 @@ fn is_member(
     how: Verification,
 ) -> Result<bool, AdminError> {
     let (mut node, is_broker) = (client(config, identity, how)?, config.roles.broker);
-    match admin::run(within(ANSWER_MAX, node.describe_cluster(false))) {
+    match admin::run(within(node.steps(), ANSWER_MAX, node.describe_cluster(false))) {
         Ok(cluster) => {
             Ok(!is_broker || cluster.brokers.iter().any(|b| b.broker_id == config.node_id.0))
         }
@@ -183,12 +183,13 @@ fn is_member(
     }
 }
 
-/// The response, or `RequestTimedOut`.
+/// The response, or `RequestTimedOut`. `steps` are those of the client that sends the request.
 pub(super) async fn within<T>(
+    steps: Steps,
     timeout: Duration,
     response: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, AdminError> {
-    steps::within(timeout, Box::pin(response)).await.map_err(|step| {
+    steps.within(timeout, Box::pin(response)).await.map_err(|step| {
         let step = step.map(|step| format!(": {step}")).unwrap_or_default();
         let message = Some(format!("no response within {} s{step}", timeout.as_secs()));
         AdminError::Refused { code: ErrorCode::RequestTimedOut, message }

@@ -23,6 +23,7 @@ use vltava_app::{
     base::{NodeId, Uuid, ports::Fs as _},
     log::{FileCache, LogDir},
     metadata::{ConfigResource, Image, Record},
+    net::Steps,
     quorum::{
         Connection, Dial, LogPolicy, MetadataSource, Observer, ObserverSettings, Quorum,
         QuorumSettings, QuorumTimeouts, Voter,
@@ -59,7 +60,11 @@ struct TurmoilDial(Refusing);
 type Refusing = Arc<Mutex<BTreeSet<String>>>;
 
 impl Dial for TurmoilDial {
-    fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
+    fn dial(
+        &self,
+        authority: String,
+        _: Steps,
+    ) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         let refusing = Arc::clone(&self.0);
         Box::pin(async move {
             let host = authority.split(':').next().unwrap_or_default();

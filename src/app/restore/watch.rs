@@ -9,7 +9,7 @@ use vltava_client::admin::{Admin, AdminError, partitions::address};
 
 use crate::{
     metadata::backup::{Restore, Stage},
-    net::{resolver, steps},
+    net::resolver,
     pb::backup::{Change, Order, Report, Status, change, order},
     tier::{NotOwner, SKIP_DEFECTS},
     tools::output,
@@ -57,12 +57,13 @@ pub(super) async fn send_to_each(
             // A first look-up can take longer than the limit. The request reports its failure.
             _ = resolver::resolve(&broker.host, 0).await;
 
+            let steps = manager.steps();
             let response = async {
                 let response = manager.ask_node(&address(&broker)?, &request).await?;
                 AdminError::check(response.error_code, response.error_message.clone())
                     .map(|()| response)
             };
-            let response = match steps::within(limit, Box::pin(response)).await {
+            let response = match steps.within(limit, Box::pin(response)).await {
                 Ok(response) => response.map_err(text),
                 Err(_) => Err(format!("no response within {} s", limit.as_secs())),
             };

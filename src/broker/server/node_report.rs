@@ -21,10 +21,9 @@ use crate::{
     },
     net::{
         NetError, PeerClient, PeerConfig, resolver,
-        steps::{self, Step},
+        steps::{Step, Steps},
     },
     quorum::{self, Voter},
-    security::tls::crl_health,
     wire::{
         Request,
         api::versions::ApiVersionsRequest,
@@ -99,7 +98,7 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
     };
 
     let now_s = u64::try_from(broker.clock.now().wall_ms / 1000).unwrap_or(0);
-    for (listener, crls) in crl_health(&broker.certificates) {
+    for (listener, crls) in broker.certificates.crl_health() {
         if crls.next_update.is_some_and(|at| at < now_s) {
             report.expired_crls.push(listener.to_owned());
         }
@@ -143,7 +142,7 @@ pub(super) async fn call<R: Request>(
     let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
     let exchange =
         async { PeerClient::connect(&at.host, at.port, &config).await?.call(frame).await };
-    let response = steps::within(PEER_TIMEOUT, Box::pin(exchange)).await;
+    let response = config.steps.clone().within(PEER_TIMEOUT, Box::pin(exchange)).await;
     let response = response.map_err(|step| PeerError::late(&at.host, step))??;
 
     let decoded = decode_response::<R::Response>(&response, 0);
@@ -164,7 +163,9 @@ async fn probe_broker(broker: &Broker, peer: &BrokerRegistration) -> PeerReport 
 
 async fn probe_controller(broker: &Broker, image: &Image, voter: &Voter) -> PeerReport {
     let caller = broker.controller.source().caller();
-    let failure = match steps::within(PEER_TIMEOUT, Box::pin(quorum::probe(&caller, voter))).await {
+    let steps = Steps::default();
+    let probe = Box::pin(quorum::probe(&caller, voter, steps.clone()));
+    let failure = match steps.within(PEER_TIMEOUT, probe).await {
         Ok(Ok(())) => None,
         Ok(Err(e)) if matches!(e.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData) => {
             Some(PeerError::Rejected(e.to_string()))

@@ -1,7 +1,10 @@
 //! VltavaManage: the balancer, decommissions and undelete.
 
 use super::{Address, Admin, AdminError, ClientProperties, partitions::address};
-use crate::wire::manage::{self, ManageRequest, ManageResponse};
+use crate::{
+    net::Steps,
+    wire::manage::{self, ManageRequest, ManageResponse},
+};
 
 impl Admin {
     /// What it was created with.
@@ -25,6 +28,7 @@ impl Admin {
             others: Vec::new(),
             next: self.open.as_ref().map(|connection| connection.address.clone()),
             software: manage::SOFTWARE,
+            steps: Steps::default(),
             ..*self
         }
     }

@@ -41,7 +41,7 @@ use tokio::time::Instant;
 use self::failure::Failure;
 use crate::{
     base::ErrorCode,
-    net::{PeerClient, PeerConfig},
+    net::{PeerClient, PeerConfig, Steps},
     wire::{
         Request,
         api::{
@@ -121,6 +121,7 @@ pub struct Admin {
     /// Whether the last request was sent again because its response was lost.
     has_repeated: bool,
     software: &'static str,
+    steps: Steps,
 }
 
 impl Admin {
@@ -146,6 +147,7 @@ impl Admin {
             is_watched: true,
             has_repeated: false,
             software: SOFTWARE,
+            steps: Steps::default(),
         })
     }
 
@@ -160,6 +162,7 @@ impl Admin {
             is_watched: false,
             has_repeated: false,
             software: scrub::SOFTWARE,
+            steps: Steps::default(),
             ..*self
         }
     }
@@ -167,6 +170,12 @@ impl Admin {
     /// The same, which tells nobody what it waits for.
     pub fn silent(self) -> Self {
         Self { is_watched: false, ..self }
+    }
+
+    /// The progress of this client's connections, by which to time a probe. A client that is
+    /// derived from this one has its own.
+    pub fn steps(&self) -> Steps {
+        self.steps.clone()
     }
 
     /// Whether the node that responded last has this API.
@@ -422,9 +431,13 @@ impl Admin {
         if self.next.take().is_none() {
             self.tried += 1;
         }
-        let ClientProperties { identity, request_timeout, .. } = &self.properties;
-        let config = PeerConfig { request_timeout: *request_timeout, ..PeerConfig::default() };
-        let peer = identity.connect(&host, port, config).await.map_err(Failure::of)?;
+        let config = PeerConfig {
+            request_timeout: self.properties.request_timeout,
+            credentials: self.properties.credentials.clone(),
+            steps: self.steps(),
+            ..PeerConfig::default()
+        };
+        let peer = PeerClient::connect(&host, port, &config).await.map_err(Failure::of)?;
         let address = (host, port);
         let mut connection = Connection { address, peer, versions: ApiVersionsResponse::default() };
         let request = ApiVersionsRequest {

@@ -26,7 +26,7 @@ use super::{
 use crate::{
     base::ErrorCode,
     metadata::acls::{Operation, Permission, ResourceKind},
-    net::{resolver, steps},
+    net::resolver,
     wire::{
         api::metadata::DescribeClusterBroker,
         frame::ApiKey,
@@ -96,6 +96,15 @@ async fn ask_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Rep
     }
     let mut client = admin.scrub_client(address(broker)?).manager();
 
+    let report =
+        client.steps().within(RESPONSE_WITHIN, Box::pin(read_report(&mut client, broker))).await;
+    report.unwrap_or_else(|_| Err(AdminError::usage("it does not respond")))
+}
+
+async fn read_report(
+    client: &mut Admin,
+    broker: &DescribeClusterBroker,
+) -> Result<Report, AdminError> {
     let configs = match client.configs(Kind::Broker, &broker.broker_id.to_string(), false).await {
         // The broker may still name its user.
         Err(e) if e.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,
@@ -140,8 +149,7 @@ impl NodePrincipals {
             if !broker.is_fenced {
                 _ = resolver::resolve(&broker.host, 0).await;
             }
-            let report = steps::within(RESPONSE_WITHIN, Box::pin(ask_broker(&admin, broker))).await;
-            let report = report.unwrap_or_else(|_| Err(AdminError::usage("it does not respond")));
+            let report = ask_broker(&admin, broker).await;
             reports.insert(broker.broker_id, report.map_err(|e| e.to_string()));
         }
 

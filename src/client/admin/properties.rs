@@ -3,14 +3,14 @@
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use super::credentials;
-use crate::net::{Credentials, Identity};
+use crate::net::Credentials;
 
 /// Properties of a client (`--command-config`), of which these count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientProperties {
     /// The file's keys and values.
     pub all: BTreeMap<String, String>,
-    pub(super) identity: Identity,
+    pub(super) credentials: Credentials,
     pub(super) client_id: String,
     pub(super) request_timeout: Duration,
     pub(super) api_timeout: Duration,
@@ -38,7 +38,7 @@ impl ClientProperties {
             }),
         };
         Ok(Self {
-            identity: credentials::of_client(&all)?.into(),
+            credentials: credentials::of_client(&all)?,
             client_id: all.get("client.id").cloned().unwrap_or_else(|| "adminclient-1".to_owned()),
             request_timeout: ms("request.timeout.ms", 30_000)?,
             api_timeout: ms("default.api.timeout.ms", 60_000)?,
@@ -47,15 +47,15 @@ impl ClientProperties {
         })
     }
 
-    /// Coming in as `identity` says.
-    pub fn coming_in(mut self, identity: impl Into<Identity>) -> Self {
-        self.identity = identity.into();
+    /// With `credentials` in place of those that the file names.
+    pub fn coming_in(mut self, credentials: Credentials) -> Self {
+        self.credentials = credentials;
         self
     }
 
     /// How it comes in.
     pub fn credentials(&self) -> &Credentials {
-        self.identity.credentials()
+        &self.credentials
     }
 
     /// With `ms` for each question, as tools have it that take `--timeout`.

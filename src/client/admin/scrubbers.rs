@@ -10,7 +10,6 @@ use tokio::task::JoinSet;
 use crate::{
     admin::{Admin, AdminError, partitions::address},
     base::ErrorCode,
-    net::steps,
     partial::{Gap, Partial},
     wire::{
         api::metadata::DescribeClusterBroker,
@@ -134,8 +133,9 @@ pub async fn describe_all(
         let (id, client) = (node.broker_id, address(node).map(|at| admin.scrub_client(at)));
         calls.spawn(async move {
             let request = ScrubRequest { action: action::DESCRIBE, ..ScrubRequest::default() };
+            let steps = client.as_ref().map(Admin::steps).unwrap_or_default();
             let response = async { call(&mut client?, &request).await };
-            match steps::within(DESCRIBE_TIMEOUT, Box::pin(response)).await {
+            match steps.within(DESCRIBE_TIMEOUT, Box::pin(response)).await {
                 Ok(Err(AdminError::Unsupported(_))) => None,
                 Ok(result) => Some((id, result.map_err(|e| explain(&e)))),
                 Err(_) => Some((id, Err("it does not respond".to_owned()))),

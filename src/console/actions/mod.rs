@@ -472,8 +472,8 @@ impl Page {
         runner: Option<&Runner>,
         partial: &mut Option<String>,
     ) -> Result<Outcome, AdminError> {
-        let identity = self.identity.acting_for(viewer.console_user());
-        let page = Self { identity, ..Self::new(self.bootstrap.clone(), |_| Vec::new()) }
+        let credentials = self.credentials.acting_for(viewer.console_user());
+        let page = Self { credentials, ..Self::new(self.bootstrap.clone(), |_| Vec::new()) }
             .with_own_registry(self.own_registry.clone());
         let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
         let plan = runner.map(|_| input.get("plan"));

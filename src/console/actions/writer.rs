@@ -97,8 +97,8 @@ impl Writer {
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
 
         let (sender, results) = mpsc::channel();
-        let identity = Some(page.identity.clone());
-        let producer = Producer::with_identity(&properties, identity, move |batch, notes| {
+        let credentials = Some(page.credentials.clone());
+        let producer = Producer::with_credentials(&properties, credentials, move |batch, notes| {
             let written =
                 |offset| Written { partition: batch.partition.1, offset, records: notes.len() };
             _ = sender.send(batch.base_offset.map(written).map_err(ClientError::clone));

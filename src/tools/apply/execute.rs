@@ -19,7 +19,7 @@ use crate::{
     base::ErrorCode,
     config::policy,
     manage::when_reported,
-    net::{resolver, steps},
+    net::resolver,
     output::note,
     progress::Progress,
     wire::{
@@ -246,8 +246,9 @@ async fn find_silent_broker(
         let mut client = connected.remove(&id).unwrap_or_else(|| admin.manager());
         probes.spawn(async move {
             let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+            let steps = client.steps();
             let response = Box::pin(client.ask_node(&address, &request));
-            let responds = matches!(steps::within(RESPONSE_WITHIN, response).await, Ok(Ok(_)));
+            let responds = matches!(steps.within(RESPONSE_WITHIN, response).await, Ok(Ok(_)));
             (id, address, responds.then_some(client))
         });
     }

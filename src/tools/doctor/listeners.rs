@@ -128,14 +128,14 @@ impl Door {
 
         let mut obstacle = "the node has no credentials for this listener".to_owned();
         if accesses.is_empty()
-            && let Err(why) = within(ANSWER_MAX, self.connect()).await
+            && let Err(why) = self.connect().await
         {
             out.push(self.unreachable(&why));
             return Ok(None);
         }
         for access in accesses {
             let mut first = self.visitor(address.clone(), &access.bound)?;
-            match within(ANSWER_MAX, first.describe_cluster(false)).await {
+            match within(first.steps(), ANSWER_MAX, first.describe_cluster(false)).await {
                 Ok(cluster) => {
                     return self.visit(&mut first, cluster.brokers, access.advertised, out).await;
                 }
@@ -169,14 +169,18 @@ impl Door {
     /// Checks only that the port is open.
     async fn connect(&self) -> Result<(), AdminError> {
         let addresses = vltava_client::bootstrap::parse("bootstrap.servers", &self.address);
-        let mut outcome = Ok(());
-        for (host, port) in addresses.map_err(AdminError::Usage)? {
-            outcome = PeerClient::connect(&host, port, &PeerConfig::default()).await.map(drop);
-            if outcome.is_ok() {
-                break;
+        let config = PeerConfig::default();
+        let attempts = async {
+            let mut outcome = Ok(());
+            for (host, port) in addresses.map_err(AdminError::Usage)? {
+                outcome = PeerClient::connect(&host, port, &config).await.map(drop);
+                if outcome.is_ok() {
+                    break;
+                }
             }
-        }
-        outcome.map_err(|e| AdminError::Usage(e.to_string()))
+            outcome.map_err(|e| AdminError::Usage(e.to_string()))
+        };
+        within(config.steps.clone(), ANSWER_MAX, attempts).await
     }
 
     fn unreachable(&self, why: &AdminError) -> Finding {
@@ -215,8 +219,10 @@ impl Door {
             };
             _ = resolver::resolve(&node.host, 0).await;
             let why = match self.for_controllers {
-                true => within(ANSWER_MAX, client.versions()).await.err(),
-                false => within(ANSWER_MAX, is_itself(&mut client, &node)).await.err(),
+                true => within(client.steps(), ANSWER_MAX, client.versions()).await.err(),
+                false => {
+                    within(client.steps(), ANSWER_MAX, is_itself(&mut client, &node)).await.err()
+                }
             };
             is_restricted |= why.as_ref().is_some_and(is_denied);
             if let Some(why) = why.filter(|why| !is_denied(why)) {
@@ -253,7 +259,8 @@ impl Door {
 
     /// Whether `first`, the client of this listener, is known to be connected to `node`.
     async fn leads_to(&self, first: &mut Admin, node: &DescribeClusterBroker) -> bool {
-        self.is_for_clients() && within(ANSWER_MAX, Box::pin(is_itself(first, node))).await.is_ok()
+        self.is_for_clients()
+            && within(first.steps(), ANSWER_MAX, Box::pin(is_itself(first, node))).await.is_ok()
     }
 }
 

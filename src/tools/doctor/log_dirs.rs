@@ -21,7 +21,7 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
     for broker in brokers {
         let id = broker.broker_id;
         let client = address(broker).map(|at| client.scrub_client(at));
-        calls.spawn(async move { (id, within(REPORT_TIMEOUT, of_broker(id, client)).await) });
+        calls.spawn(async move { (id, of_broker(id, client).await) });
     }
 
     let mut out = Vec::new();
@@ -34,7 +34,9 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
 async fn of_broker(id: i32, client: Result<Admin, AdminError>) -> Result<Vec<Finding>, AdminError> {
     // `None` would list every replica.
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
-    let response = client?.ask(&request, |_| ErrorCode::None).await?;
+    let mut client = client?;
+    let response =
+        within(client.steps(), REPORT_TIMEOUT, client.ask(&request, |_| ErrorCode::None)).await?;
     AdminError::check(response.error_code, None)?;
 
     let offline = response.results.iter().filter(|dir| dir.error_code != ErrorCode::None);

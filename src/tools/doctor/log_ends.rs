@@ -94,6 +94,7 @@ impl Brokers<'_> {
         let node = *self.nodes.get(&id)?;
         let request = SyncRequest { replicas };
 
+        let steps = self.client.steps();
         let call = async {
             let response = self.client.ask_node(&address(node)?, &request).await?;
             AdminError::check(response.error_code, response.error_message)?;
@@ -102,7 +103,7 @@ impl Brokers<'_> {
                 false => Err(AdminError::usage("its response does not match the request")),
             }
         };
-        let results = within(REQUEST_TIMEOUT, call).await;
+        let results = within(steps, REQUEST_TIMEOUT, call).await;
         if results.is_err() {
             self.nodes.remove(&id);
             // A cancelled request would leave its response unread.

@@ -31,7 +31,7 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
     for broker in brokers {
         let id = broker.broker_id;
         let client = address(broker).map(|at| client.scrub_client(at));
-        calls.spawn(async move { (id, within(REPORT_TIMEOUT, fetch(client)).await) });
+        calls.spawn(async move { (id, fetch(client).await) });
     }
 
     let mut out = Vec::new();
@@ -48,7 +48,9 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
 async fn fetch(client: Result<Admin, AdminError>) -> Result<NodeReport, AdminError> {
     let request =
         ScrubRequest { action: action::DESCRIBE, wants_report: true, ..Default::default() };
-    let response = client?.ask(&request, |_| ErrorCode::None).await?;
+    let mut client = client?;
+    let response =
+        within(client.steps(), REPORT_TIMEOUT, client.ask(&request, |_| ErrorCode::None)).await?;
     AdminError::check(response.error_code, response.error_message)?;
     Ok(response.report)
 }

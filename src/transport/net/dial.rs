@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{resolver, steps::Step};
+use super::resolver;
 
 /// The Connection Attempt Delay of RFC 8305.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -58,8 +58,7 @@ pub async fn connect_any(
         prepare(&socket)?;
         socket.connect(at).await
     };
-    let step = Step::Tcp.begin();
-    race(addresses, attempt).await.inspect(|_| step.succeed())
+    race(addresses, attempt).await
 }
 
 /// The first `attempt` that succeeds. Each starts when the one before has failed, or is slow.

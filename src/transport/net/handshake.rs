@@ -66,11 +66,9 @@ pub async fn accept(socket: TcpStream, tls: &Server) -> Result<Stream, Failure> 
 /// # Errors
 /// Why it does not come about.
 pub async fn connect(socket: TcpStream, host: &str, tls: &Client) -> Result<Stream, Failure> {
-    let step = super::steps::Step::Tls.begin();
     // Taken first: the lists may change during the handshake.
     let checked = tls.crl_generation();
     let (socket, mut session) = shake_hands(socket, tls.begin(host)?.into()).await?;
-    step.succeed();
 
     let shown = checked.zip(session.connection().peer_certificates());
     session.server = shown.map(|(checked, shown)| (tls.admitted(shown), checked));

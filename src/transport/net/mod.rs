@@ -30,7 +30,6 @@ pub mod dial;
 mod encrypted;
 pub mod fetch;
 pub mod handshake;
-mod identity;
 mod kerberos;
 pub mod limits;
 pub mod listener;
@@ -56,10 +55,9 @@ mod tls;
 pub mod tokens;
 mod writer;
 
-pub use credentials::Credentials;
+pub use credentials::{ConsoleUser, Credentials};
 pub use descriptors::Descriptors;
 pub use fetch::fetch;
-pub use identity::{ConsoleUser, Identity};
 pub use kerberos::Tickets;
 pub use limits::{ConnectionLimits, ListenerLimits};
 pub use listener::{Listener, ListenerConfig, ListenerHandle, Shared, serve_accepted};
@@ -68,6 +66,7 @@ pub use memory::Memory;
 pub use peer::{PeerClient, PeerConfig};
 pub use quota::{AddressRates, ConnectionQuota};
 pub use service::{ConnInfo, ConnLimits, Dispatch, Payer, Response, Service};
+pub use steps::Steps;
 pub use stream::Stream;
 pub use tokens::Tokens;
 

@@ -12,12 +12,13 @@ use tokio::{
 };
 
 use super::{
-    ConsoleUser, Credentials, NetError,
+    Credentials, NetError,
     dial::{self, MoveWatch},
     handshake::{self, Failure},
     memory::Memory,
     reader::FrameReader,
     resolver,
+    steps::{Step, Steps},
     stream::Stream,
     writer::{Flushed, Writer},
 };
@@ -47,6 +48,8 @@ pub struct PeerConfig {
     pub memory: Arc<Memory>,
     /// How to come in.
     pub credentials: Credentials,
+    /// Where connecting reports its progress.
+    pub steps: Steps,
 }
 
 impl PeerConfig {
@@ -61,6 +64,7 @@ impl PeerConfig {
             receive_buffer_bytes: None,
             memory: Arc::new(Memory::new(0, frame_bytes_max)),
             credentials: Credentials::default(),
+            steps: Steps::default(),
         }
     }
 }
@@ -93,7 +97,6 @@ struct Origin {
     host: String,
     port: u16,
     config: PeerConfig,
-    user: Option<Arc<ConsoleUser>>,
     watch: MoveWatch,
 }
 
@@ -103,17 +106,6 @@ impl PeerClient {
     /// # Errors
     /// `Connect` or `Tls`; with a login those of [`PeerClient::call`], too, and `Login`.
     pub async fn connect(host: &str, port: u16, config: &PeerConfig) -> Result<Self, NetError> {
-        let user = ConsoleUser::of_credentials(&config.credentials);
-        Self::connect_for(host, port, config, user).await
-    }
-
-    /// As [`Self::connect`]. The connection then acts for `user`, if there is one.
-    pub(super) async fn connect_for(
-        host: &str,
-        port: u16,
-        config: &PeerConfig,
-        user: Option<Arc<ConsoleUser>>,
-    ) -> Result<Self, NetError> {
         let address = format!("{host}:{port}");
         let host = resolver::unbracketed(host);
         let stream = match Box::pin(open(host, port, config)).await {
@@ -126,7 +118,6 @@ impl PeerClient {
             host: host.to_owned(),
             port,
             config: config.clone(),
-            user: user.clone(),
             watch: MoveWatch::default(),
         });
         let mut peer = Self {
@@ -141,7 +132,7 @@ impl PeerClient {
             login_due: None,
         };
         peer.log_in().await?;
-        if let Some(user) = &user {
+        if let Some(user) = &config.credentials.acts_as {
             Box::pin(peer.act_as(user)).await?;
         }
 
@@ -231,9 +222,9 @@ impl PeerClient {
     /// Boxed, because connecting sends requests.
     fn follow_move(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let Origin { host, port, config, user, watch } = &mut *self.origin;
+            let Origin { host, port, config, watch } = &mut *self.origin;
             *watch = MoveWatch::start(host, &self.stream.socket);
-            let connecting = Self::connect_for(host, *port, config, user.clone());
+            let connecting = Self::connect(host, *port, config);
             let replaced = timeout(dial::MOVE_TIMEOUT, connecting).await;
             if let Ok(Ok(peer)) = replaced {
                 *self = peer;
@@ -288,12 +279,15 @@ async fn open(host: &str, port: u16, config: &PeerConfig) -> Result<Stream, Fail
         }
         notice_silence(socket)
     };
+    let step = config.steps.begin(Step::Tcp);
     let socket = timeout_at(deadline, dial::connect_any(addresses, prepare)).await;
     let socket = socket.map_err(|_| late("TCP connection"))??;
+    step.succeed();
 
     let Some(tls) = &config.credentials.tls else { return Ok(socket.into()) };
+    let step = config.steps.begin(Step::Tls);
     let stream = timeout_at(deadline, handshake::connect(socket, host, tls)).await;
-    stream.map_err(|_| late("TLS handshake"))?
+    stream.map_err(|_| late("TLS handshake"))?.inspect(|_| step.succeed())
 }
 
 /// Has the connection end soon after the other side falls silent. TCP alone tries ever more rarely: after

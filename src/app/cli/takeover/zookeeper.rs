@@ -15,6 +15,7 @@ use zookeeper_client::{Acls, Client, CreateMode, Error, SaslOptions, SessionStat
 
 use crate::{
     config::{ServerConfig, jaas, load::java, tls::Tls},
+    net::Steps,
     os::{OsFs, access},
     quorum::{Dial as _, TlsDial},
     security::tls,
@@ -129,7 +130,7 @@ async fn relay(
                 continue;
             }
             let (dialing, server, failure) = (
-                TlsDial(Arc::clone(&tls)).dial(server.clone()),
+                TlsDial(Arc::clone(&tls)).dial(server.clone(), Steps::default()),
                 server.clone(),
                 Arc::clone(&failure),
             );

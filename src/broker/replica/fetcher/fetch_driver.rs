@@ -60,6 +60,7 @@ impl FetchTerms {
             receive_buffer_bytes: self.receive_buffer_bytes,
             memory: Arc::new(Memory::new(0, ANSWER_BYTES_MAX)),
             credentials: self.credentials.clone(),
+            ..PeerConfig::new()
         }
     }
 }

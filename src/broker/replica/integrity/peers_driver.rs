@@ -99,6 +99,7 @@ impl<'a> RemotePeers<'a> {
             receive_buffer_bytes: terms.receive_buffer_bytes,
             memory: Arc::new(Memory::new(0, RESPONSE_BYTES_MAX)),
             credentials: terms.credentials.clone(),
+            ..PeerConfig::new()
         };
         // As a task: timers panic if another thread polls them while the runtime shuts down.
         let task = self.scrubber.runtime.spawn(async move {

@@ -24,6 +24,7 @@ use crate::{
         dial::{self, MoveWatch},
         handshake::{self, Failure},
         resolver,
+        steps::{Step, Steps},
     },
     quorum::{settings::QuorumTimeouts, statistics::Metered, types::BadMessage},
     sched::threads,
@@ -43,7 +44,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 /// Connects to controllers.
 pub trait Dial: Send + Sync + fmt::Debug {
     /// Connects to `authority` (`host:port`). `ConnectionRefused` says that nobody listens there.
-    fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>>;
+    /// The progress is reported to `steps`.
+    fn dial(
+        &self,
+        authority: String,
+        steps: Steps,
+    ) -> BoxFuture<'static, io::Result<Box<dyn Connection>>>;
 }
 
 /// Connects by TCP.
@@ -51,10 +57,14 @@ pub trait Dial: Send + Sync + fmt::Debug {
 pub struct TcpDial;
 
 impl Dial for TcpDial {
-    fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
+    fn dial(
+        &self,
+        authority: String,
+        steps: Steps,
+    ) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         Box::pin(async move {
             let (host, port) = split(&authority)?;
-            let stream = connect(host, port).await?;
+            let stream = connect(host, port, &steps).await?;
             let watch = MoveWatch::start(host, &stream);
             Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>)
         })
@@ -66,13 +76,18 @@ impl Dial for TcpDial {
 pub struct TlsDial(pub Arc<Client>);
 
 impl Dial for TlsDial {
-    fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
+    fn dial(
+        &self,
+        authority: String,
+        steps: Steps,
+    ) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         let tls = Arc::clone(&self.0);
         Box::pin(async move {
             let (host, port) = split(&authority)?;
-            let socket = connect(host, port).await?;
+            let socket = connect(host, port, &steps).await?;
             let watch = MoveWatch::start(host, &socket);
-            match handshake::connect(socket, host, &tls).await {
+            let step = steps.begin(Step::Tls);
+            match handshake::connect(socket, host, &tls).await.inspect(|_| step.succeed()) {
                 Ok(stream) => Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>),
                 Err(Failure::Refused(why)) => Err(io::Error::new(io::ErrorKind::InvalidData, why)),
                 Err(Failure::Io(e)) => Err(e),
@@ -81,10 +96,12 @@ impl Dial for TlsDial {
     }
 }
 
-async fn connect(host: &str, port: u16) -> io::Result<tokio::net::TcpStream> {
+async fn connect(host: &str, port: u16, steps: &Steps) -> io::Result<tokio::net::TcpStream> {
     let addresses = resolver::resolve(host, port).await?;
+    let step = steps.begin(Step::Tcp);
     let opened = tokio::time::timeout(TCP_TIMEOUT, dial::connect_any(addresses, |_| Ok(()))).await;
-    opened.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the TCP connection timed out"))?
+    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TCP connection timed out");
+    opened.map_err(late)?.inspect(|_| step.succeed())
 }
 
 fn split(authority: &str) -> io::Result<(&str, u16)> {
@@ -158,8 +175,8 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let (dialled, timeout) = (self.dial.dial(self.authority.clone()), self.timeout);
-        let metered = self.metered.clone();
+        let dialled = self.dial.dial(self.authority.clone(), Steps::default());
+        let (timeout, metered) = (self.timeout, self.metered.clone());
         let authority = self.authority.clone();
         Box::pin(async move {
             let dialled = tokio::time::timeout(timeout, dialled).await;

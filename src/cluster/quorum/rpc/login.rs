@@ -16,7 +16,7 @@ use super::dial::{Connection, Dial};
 use crate::{
     base::Principal,
     config::sasl::Login,
-    net::{Tickets, Tokens, begin},
+    net::{Steps, Tickets, Tokens, begin},
     security::{
         audit::Attempt,
         login::{Client, Exchange, Identity, Progress, Refusal},
@@ -134,9 +134,13 @@ pub struct LoginDial {
 }
 
 impl Dial for LoginDial {
-    fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
+    fn dial(
+        &self,
+        authority: String,
+        steps: Steps,
+    ) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         let Self { login, tokens, tickets, .. } = self.clone();
-        let dialled = self.dial.dial(authority.clone());
+        let dialled = self.dial.dial(authority.clone(), steps);
         Box::pin(async move {
             let mut stream = dialled.await?;
             let begun = match &tickets {

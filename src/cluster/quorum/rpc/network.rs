@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     base::{NodeId, Uuid},
+    net::Steps,
     pb::quorum::{self as pb, raft_client::RaftClient},
     quorum::{
         entry,
@@ -142,13 +143,15 @@ impl Caller {
     pub(crate) fn dial(
         &self,
         authority: String,
+        steps: Steps,
     ) -> BoxFuture<'static, std::io::Result<Box<dyn Connection>>> {
-        self.dial.dial(authority)
+        self.dial.dial(authority, steps)
     }
 
     /// Whether `authority` refuses connections: its process is gone. Silence proves nothing.
     pub(crate) async fn refuses(&self, authority: String) -> bool {
-        let dialled = tokio::time::timeout(DIAL_TIMEOUT, self.dial(authority)).await;
+        let dialled = self.dial(authority, Steps::default());
+        let dialled = tokio::time::timeout(DIAL_TIMEOUT, dialled).await;
         matches!(dialled, Ok(Err(e)) if e.kind() == std::io::ErrorKind::ConnectionRefused)
     }
 

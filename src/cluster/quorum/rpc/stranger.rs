@@ -17,6 +17,7 @@ use tokio::{
 use tonic::{Code, Status};
 
 use super::network::{Caller, said};
+use crate::net::Steps;
 
 /// Whoever does not answer by then is not judged.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -82,7 +83,7 @@ async fn is_no_http2(caller: &Caller, at: &str) -> bool {
 }
 
 async fn speaks_http2(caller: &Caller, at: &str) -> io::Result<bool> {
-    let mut stream = caller.dial(at.to_owned()).await?;
+    let mut stream = caller.dial(at.to_owned(), Steps::default()).await?;
     let mut head = [0; 9];
     let spoken = async {
         stream.write_all(HTTP2).await?;
@@ -101,7 +102,7 @@ async fn api_keys(caller: &Caller, at: &str) -> io::Result<Vec<i16>> {
     request.put_i16(0);
     request.put_i32(1);
     request.put_i16(-1);
-    let mut stream = caller.dial(at.to_owned()).await?;
+    let mut stream = caller.dial(at.to_owned(), Steps::default()).await?;
     stream.write_all(&request).await?;
     let size = usize::try_from(stream.read_i32().await?).unwrap_or(0);
     if !(10..=ANSWER_BYTES_MAX).contains(&size) {
