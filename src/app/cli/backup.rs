@@ -52,7 +52,7 @@ enum Command {
         #[arg(long)]
         verify: bool,
     },
-    /// Replace the backup of 0.4.0 by restore points. This ends rollback to that version.
+    /// Start restore points, and wait for one. The brokers also start them by themselves.
     Enable(Cluster),
     /// Print the history that goes if points are deleted before their retention ends.
     #[command(group(ArgGroup::new("points").required(true)))]

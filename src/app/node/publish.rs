@@ -226,11 +226,6 @@ impl Publisher {
                 ResourceType::ClientMetrics | ResourceType::Group => {}
             }
         }
-        let has_points =
-            |image: &Image| crate::metadata::backup::Backups::of(image.tiers()).is_active();
-        if has_points(delta.base()) != has_points(image) {
-            topics.extend(image.topics().iter().map(|t| Arc::clone(&t.name)));
-        }
         for name in topics {
             if let Some(id) = image.topics().id_of(&name) {
                 self.replicas.configure(id, &settings(&name));

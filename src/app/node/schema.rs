@@ -72,17 +72,7 @@ pub(crate) fn partition_settings(
         inflated_bytes_max: Rules::inflated_bytes_for(batch_bytes_max),
         record_bytes_max: usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
     };
-    let mut log = LogConfig::new(&config, layers);
-    if crate::config::tier::is_never_tiered(topic) || writers != Writers::Clients {
-        log.backup_wait_ms = None;
-    }
-    if crate::metadata::backup::Backups::of(image.tiers()).is_active() {
-        // Restore points have the records that the tier lacks.
-        log.backup_wait_ms = None;
-        log.tier
-            .iter_mut()
-            .for_each(|tier| tier.max_age_ms = layers.get(crate::config::tier::MAX_AGE));
-    }
+    let log = LogConfig::new(&config, layers);
     Arc::new(PartitionSettings {
         rules,
         log: Arc::new(if image.holds_deletion() { log.held() } else { log }),

@@ -18,7 +18,7 @@ use crate::{
     base::{PartitionId, Uuid},
     config::{
         Layers, ServerConfig,
-        tier::{BACKUP_AGE, Location, TierKeys, URL, backup_wait_ms},
+        tier::{BACKUP_AGE, Location, TierKeys, URL},
     },
     coordinator::group::standing::committed_by_id,
     metadata::{Image, ResourceType, backup::Backups, tiers::is_tiered},
@@ -30,7 +30,7 @@ use crate::{
     tier::{
         Settings, Tier, TierError,
         backup_driver::{backup_of, inherited_retention, set_decryption_keys, stamped},
-        configure_backup, limit_transfers,
+        limit_transfers,
     },
 };
 
@@ -87,7 +87,9 @@ pub(super) fn of_broker(
 ) -> Result<Option<Arc<Tier>>, NodeError> {
     let tier = open(config, cluster_id, (&world.fs, &world.clock, &world.entropy))
         .map_err(NodeError::Ended)?;
-    if tier.is_none() && backup_wait_ms(&context::layers(config, config.node_id, image)).is_some() {
+    let layers = context::layers(config, config.node_id, image);
+    let keys = TierKeys::read(|name| layers.value(name));
+    if tier.is_none() && keys.backup_age_ms >= 0 && !keys.read_only {
         return Err(NodeError::Ended(format!(
             "{BACKUP_AGE} is set, but {URL} is not on this broker"
         )));
@@ -121,7 +123,7 @@ pub(super) fn reconfigure(table: &ReplicaTable, layers: &Layers) {
         tier.fetch_pace.set(keys.fetch_bytes_per_second);
         tier.delete_grace_ms.store(keys.delete_grace_ms, Relaxed);
         let age_ms = if keys.read_only { -1 } else { keys.backup_age_ms };
-        configure_backup(tier, age_ms, keys.starts_with_points);
+        tier.backup_age_ms.store(age_ms, Relaxed);
         tier.fetch_wait_ms.store(keys.fetch_wait_ms.unsigned_abs().into(), Relaxed);
     }
 }
@@ -208,8 +210,9 @@ async fn upload_changes(
     // from.
     let image = broker.image();
     let Some(token) = image.tiers().owner() else { return Ok(()) };
-    let backups = Backups::of(image.tiers());
-    if backups.is_incomplete() || (backups.is_active() && tier.backup_age_ms.load(Relaxed) >= 0) {
+    // Points have all this. Until the first is complete, newer group offsets would run ahead of the
+    // records in an old backup.
+    if Backups::of(image.tiers()).is_incomplete() || tier.backup_age_ms.load(Relaxed) >= 0 {
         *uploaded = Uploaded::default();
         return Ok(());
     }

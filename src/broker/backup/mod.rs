@@ -1,8 +1,8 @@
 //! The backup: one line of immutable *restore points* in the bucket.
 //!
-//! The backup of 0.4.0 was a changing copy of each log. It followed every mistake within minutes,
-//! its parts ended at different times, and nothing said which objects a restore needs. It still
-//! runs in upgraded clusters (`replica/tiered/backup_driver`), and nothing here depends on it.
+//! A changing copy of each log, like the old backup that `tier` can still restore, follows every
+//! mistake within minutes. Its parts end at different times, and nothing says which objects a
+//! restore needs.
 //!
 //! # Objects
 //! Nothing in `vltava/backup` is overwritten. A *piece* is a run of one partition's batches; small

@@ -24,7 +24,7 @@ use crate::{
         Order, Report, change,
         order::{Expire, Kind, Now},
     },
-    tier::points_driver::too_old,
+    tier::points_driver::Points as _,
 };
 
 /// A request waits so long for its order.
@@ -54,13 +54,7 @@ impl Service {
                         | change::Kind::Begin(_)
                         | change::Kind::SkipDefects(_)
                         | change::Kind::Abort(_),
-                    ) => match too_old(&self.host.image()) {
-                        Some(node) => Err(format!(
-                            "restore points need Vltava 0.5.0 on all nodes: upgrade node {node}, \
-                             or unregister it if it is gone"
-                        )),
-                        None => self.host.submit(change).await.map(|()| Report::default()),
-                    },
+                    ) => self.host.submit(change).await.map(|()| Report::default()),
                     _ => Err("this change cannot be ordered".to_owned()),
                 };
             }
@@ -196,9 +190,7 @@ impl Service {
     /// For `vltava bucket clean`: the metadata and offsets of the backup before the points. With the
     /// backup off they are written again, for the tiered topics.
     pub(crate) async fn clean_superseded(&self, executes: bool) -> Result<Option<String>, String> {
-        let is_active = Backups::of(self.host.image().tiers()).is_active();
-        let is_replaced = self.newest().is_some_and(|point| point.header.was_complete);
-        if !is_active || !is_replaced || self.check_enabled(&self.host.image()).is_err() {
+        if !self.has_replaced_old_backup() || self.check_enabled(&self.host.image()).is_err() {
             return Ok(None);
         }
 

@@ -140,6 +140,11 @@ impl Points for Service {
             Ok(Bucket(&self.tier).newest().await?.point.and_then(|p| p.body.metadata))
         })
     }
+
+    fn has_replaced_old_backup(&self) -> bool {
+        Backups::of(self.host.image().tiers()).is_active()
+            && self.newest().is_some_and(|point| point.header.was_complete)
+    }
 }
 
 impl Service {
@@ -425,11 +430,11 @@ impl Service {
         }
     }
 
-    /// Starts with points if the cluster has no other backup, and something to back up.
-    async fn start_if_new(&self, image: &Image) {
+    /// Starts with points once the cluster has something to back up.
+    async fn start_points(&self, image: &Image) {
         let has_topics = || image.topics().iter().any(|topic| !is_never_tiered(&topic.name));
         if self.tier.awaits_points(image) && has_topics() {
-            let start = change::Kind::Start(change::Start { is_automatic: true });
+            let start = change::Kind::Start(change::Start::default());
             let failure = self.host.submit(Change { kind: Some(start) }).await.err();
             let has_failed = failure.is_some();
             self.note_failure(failure);
@@ -481,7 +486,7 @@ impl Service {
             let image = self.host.image();
             match self.check_enabled(&image) {
                 Ok(()) => failed_at = self.take_turn(failed_at).await,
-                Err(WriteError::NotEnabled) => self.start_if_new(&image).await,
+                Err(WriteError::NotEnabled) => self.start_points(&image).await,
                 Err(_) => sleep(LOOK_EVERY).await,
             }
         }

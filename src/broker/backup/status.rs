@@ -193,6 +193,7 @@ impl Service {
         }
         if !backups.is_incomplete() && !self.tier.is_read_only() {
             self.describe_points(&image, names_topics, &mut status);
+            self.describe_old_backup(&image, &mut status);
         }
         status
     }
@@ -246,12 +247,6 @@ impl Service {
                 status
                     .problems
                     .extend(failure.map(|why| format!("the backup cannot start: {why}")));
-            } else if status.state.is_none() && settings.is_on() {
-                status.notes.push(
-                    "the backup follows deletions, and has no history. `vltava backup enable` \
-                     replaces it by restore points, which ends rollback to 0.4.0"
-                        .to_owned(),
-                );
             } else if point.is_some() {
                 status.notes.push(format!(
                     "restore points do not expire while {BACKUP_AGE} is off, and keep the tier \
@@ -315,10 +310,21 @@ impl Service {
         if image.configs().of_kind(ResourceType::Topic).any(|(_, keys)| keys.contains_key(ORIGIN)) {
             status.notes.push("mirror topics are in no point until they are promoted".to_owned());
         }
+    }
 
-        let has_old =
-            image.tiers().heads().values().any(|head| head.is_backup && head.has_segments());
-        if has_old && Backups::of(image.tiers()).is_active() {
+    fn describe_old_backup(&self, image: &Image, status: &mut Status) {
+        if !image.tiers().heads().values().any(|head| head.is_backup && head.has_segments()) {
+            return;
+        }
+
+        // Not `Tier::needs_old_backup`: a broker that has just started knows no point yet.
+        let is_replaced = Backups::of(image.tiers()).is_active()
+            || self.newest().is_some_and(|point| point.header.was_complete);
+        if self.host.settings().is_on() && !is_replaced {
+            let problem = "until the first restore point is complete, a restore uses the old \
+                           backup, to which this version adds no records";
+            status.problems.push(problem.to_owned());
+        } else {
             let note =
                 "the backup from before the restore points stays until `vltava bucket clean`";
             status.notes.push(note.to_owned());

@@ -34,7 +34,7 @@ use crate::{
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
-/// A keeper of 0.5.0 never issues the token that the first point waits for.
+/// A keeper that cannot reach the bucket never issues the token that the first point waits for.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
 const TOKEN_POLL: Duration = Duration::from_millis(20);
 /// However short the interval, uploads get this long: a point should be late rather than behind.

@@ -34,9 +34,8 @@ pub struct Brokers {
     kept_markers: ArcSwap<KeptMarkers>,
     /// Local leaders that have yet to write theirs.
     lacking_markers: Mutex<BTreeSet<TopicPartition>>,
-    /// Whether restore points are expected, and whether they have replaced the older backup.
+    /// Whether restore points are expected.
     writes_points: AtomicBool,
-    has_points: AtomicBool,
     /// Brokers of a mirror's source, once for each fetcher that they leave waiting.
     pub(super) silent_sources: blocking::Mutex<Vec<NodeId>>,
     pub(super) handovers: schedule::Shared,
@@ -58,7 +57,6 @@ impl Brokers {
             kept_markers: ArcSwap::default(),
             lacking_markers: Mutex::default(),
             writes_points: AtomicBool::default(),
-            has_points: AtomicBool::default(),
             silent_sources: blocking::Mutex::default(),
             handovers: schedule::Shared::default(),
             isolation: Isolation::default(),
@@ -81,14 +79,6 @@ impl Brokers {
 
     pub(super) fn writes_points(&self) -> bool {
         self.writes_points.load(Ordering::Acquire)
-    }
-
-    pub(super) fn set_has_points(&self, has: bool) {
-        self.has_points.store(has, Ordering::Release);
-    }
-
-    pub(super) fn has_points(&self) -> bool {
-        self.has_points.load(Ordering::Acquire)
     }
 
     pub(super) fn note_holding(&self, tp: &TopicPartition) {

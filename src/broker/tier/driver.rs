@@ -100,10 +100,6 @@ pub struct Tier {
     pub clock: Arc<dyn Clock>,
     /// For ids.
     pub entropy: Arc<dyn Entropy>,
-    /// Whether the backup has been off at any time since the start.
-    pub(super) was_backup_off: AtomicBool,
-    /// `vltava.remote.storage.backup.start.with.points`.
-    pub(super) starts_with_points: AtomicBool,
     pub(crate) kept: blocking::Mutex<Kept>,
     pub(crate) backup: OnceLock<Weak<dyn Points>>,
     /// This broker's first log directory, if it can be identified.
@@ -172,8 +168,6 @@ impl Tier {
             failures: blocking::Mutex::default(),
             delete_grace_ms: AtomicI64::default(),
             backup_age_ms: AtomicI64::new(-1),
-            was_backup_off: AtomicBool::default(),
-            starts_with_points: AtomicBool::default(),
             kept: blocking::Mutex::default(),
             backup: OnceLock::new(),
             disk: OnceLock::new(),

@@ -20,11 +20,13 @@
 //!    manifests, for readers, leaders and restores alike.
 //! 6. Every write and deletion checks the owner (`tier/owner_driver`). One broker, the *keeper*,
 //!    writes the heartbeat and renews the token; `tier/ownership` has the rules.
-//! 7. Restore points are in `backup`; `hold` keeps the segments that they name. Until they are
-//!    enabled, a topic that is not tiered can have a *backup*: a head that no reader uses
-//!    (`replica/tiered/backup_driver`). `node/tier_driver` uploads the metadata and group offsets.
-//!    `restore` reads all that, and passes it to a running cluster by VltavaTier (`wire/tier`),
-//!    whose leaders copy the backups into their logs.
+//! 7. Restore points are in `backup`; `hold` keeps the segments that they name. While they are
+//!    off, `node/tier_driver` uploads the metadata and group offsets. `restore` reads all that, and
+//!    passes it to a running cluster by VltavaTier (`wire/tier`).
+//! 8. A topic that is not tiered can have an *old backup* from a version up to 0.6.0: a head that no
+//!    reader uses, and to which nothing is added. While the backup is on, it cannot be given up
+//!    before a point is complete. A restore copies it into the logs
+//!    (`replica/tiered/download_driver`).
 //!
 //! # Decisions
 //! - Remote segments are listed in the bucket, not in the metadata or a topic. A record per segment
@@ -74,7 +76,6 @@ pub use self::{
     error::{NotOwner, TierError},
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
-    points_driver::configure_backup,
     read_driver::{Miss, Remote, RemoteRead},
     rebuild_driver::newest_after,
 };

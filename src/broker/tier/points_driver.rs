@@ -1,5 +1,5 @@
-//! What the tier itself needs to know of restore points: when a cluster begins with them, and whose
-//! metadata the newest has. `backup` has all else.
+//! What the tier itself needs to know of restore points: whether they have replaced an old backup,
+//! and whose metadata the newest has. `backup` has all else.
 
 use std::{
     any::Any,
@@ -12,12 +12,7 @@ use super::{
     names::{METADATA, POINTS},
 };
 use crate::{
-    base::NodeId,
-    metadata::{
-        Image,
-        backup::Backups,
-        features::{RECORDS_VERSION, RECORDS_VERSION_POINTS, REMOTE_STORAGE},
-    },
+    metadata::{Image, backup::Backups},
     net::bucket::{Call, StoreError},
     pb::tier::Backup,
 };
@@ -26,44 +21,22 @@ use crate::{
 pub(crate) trait Points: Any + Send + Sync {
     /// That of the newest point which can be read.
     fn newest_metadata(&self) -> Call<'_, Option<Backup>>;
-}
 
-/// Takes `vltava.remote.storage.backup.age.ms`, which is negative if the backup is off, and
-/// `vltava.remote.storage.backup.start.with.points`.
-pub fn configure_backup(tier: &Tier, age_ms: i64, starts_with_points: bool) {
-    tier.was_backup_off.fetch_or(age_ms < 0, Relaxed);
-    tier.starts_with_points.store(starts_with_points, Relaxed);
-    tier.backup_age_ms.store(age_ms, Relaxed);
-}
-
-/// A node that does not know restore points.
-pub(crate) fn too_old(image: &Image) -> Option<NodeId> {
-    let brokers = image.brokers().iter().map(|broker| (broker.id, &broker.features));
-    let mut all =
-        brokers.chain(image.brokers().controllers().map(|node| (node.id, &node.features)));
-    let found = all.find(|(_, features)| {
-        features.get(RECORDS_VERSION).is_none_or(|range| range.max < RECORDS_VERSION_POINTS)
-    });
-    found.map(|(id, _)| id)
+    /// Whether this cluster has had a complete point, so that a restore no longer uses an old backup.
+    fn has_replaced_old_backup(&self) -> bool;
 }
 
 impl Tier {
-    /// Whether the cluster is about to begin its first backup, and can do so with points. One that
-    /// had a backup before its upgrade keeps that, so that it can roll back.
+    /// Whether the backup is on, but the cluster has yet to begin with points.
     pub(crate) fn awaits_points(&self, image: &Image) -> bool {
-        let tiers = image.tiers();
-        let is_wanted = self.backup_age_ms.load(Relaxed) >= 0
-            && self.starts_with_points.load(Relaxed)
-            && Backups::of(tiers).state().is_none();
-        let is_first = || {
-            (tiers.owner().is_none() || self.was_backup_off.load(Relaxed))
-                && !tiers.heads().values().any(|head| head.is_backup)
-        };
-        let is_possible = || {
-            too_old(image).is_none()
-                && image.brokers().iter().all(|b| b.features.contains_key(REMOTE_STORAGE))
-        };
-        is_wanted && is_first() && is_possible()
+        self.backup_age_ms.load(Relaxed) >= 0 && Backups::of(image.tiers()).state().is_none()
+    }
+
+    /// Whether the backup is on, and an old backup may be the only one.
+    pub(crate) fn needs_old_backup(&self) -> bool {
+        let points = self.backup.get().and_then(Weak::upgrade);
+        self.backup_age_ms.load(Relaxed) >= 0
+            && points.is_none_or(|points| !points.has_replaced_old_backup())
     }
 
     /// Whether the bucket has the metadata of any cluster.

@@ -169,18 +169,6 @@ pub fn decryption_keys(layers: &Layers) -> Vec<Secret> {
     keys
 }
 
-/// How long a record may wait for its upload under [`BACKUP_AGE`]; `None` if that is off. The rest
-/// of the age is for the round that sees the record, the round that uploads it, and the upload.
-#[must_use]
-pub fn backup_wait_ms(layers: &Layers) -> Option<i64> {
-    let age: i64 = layers.get(BACKUP_AGE);
-    if age < 0 || layers.get(READ_ONLY) {
-        return None;
-    }
-    let interval: i64 = layers.get("remote.log.manager.task.interval.ms");
-    Some((age - age / 10).saturating_sub(interval.saturating_mul(2)).max(0))
-}
-
 /// The settings of a tiered topic. A negative limit is none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TierConfig {
@@ -198,7 +186,7 @@ pub struct TierConfig {
     pub copy_lag_ms: i64,
     /// `remote.copy.lag.bytes`.
     pub copy_lag_bytes: i64,
-    /// `vltava.remote.storage.max.age.ms`, or less for the backup.
+    /// `vltava.remote.storage.max.age.ms`.
     pub max_age_ms: i64,
 }
 
@@ -210,7 +198,6 @@ impl TierConfig {
         let total = |limit: i64| if topic.cleanup.delete { limit } else { -1 };
         let local_ms = or(topic.local_retention_ms, -2, topic.retention_ms);
         let local_bytes = or(topic.local_retention_bytes, -2, topic.retention_bytes);
-        let own = Some(layers.get::<i64>(MAX_AGE)).filter(|ms| *ms >= 0);
         Self {
             retention_ms: total(topic.retention_ms),
             retention_bytes: total(topic.retention_bytes),
@@ -219,7 +206,7 @@ impl TierConfig {
             copies: !topic.remote_copy_disabled,
             copy_lag_ms: or(topic.remote_copy_lag_ms, -1, local_ms),
             copy_lag_bytes: or(topic.remote_copy_lag_bytes, -1, local_bytes),
-            max_age_ms: own.into_iter().chain(backup_wait_ms(layers)).min().unwrap_or(-1),
+            max_age_ms: layers.get(MAX_AGE),
         }
     }
 }

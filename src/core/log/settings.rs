@@ -51,8 +51,6 @@ pub struct LogConfig {
     pub preallocate: bool,
     /// Of a tiered topic. Then `retention_ms` and `retention_bytes` are the local ones.
     pub tier: Option<crate::config::tier::TierConfig>,
-    /// How long a record may wait for its upload, if the log is backed up and not tiered.
-    pub backup_wait_ms: Option<i64>,
     /// `vltava.deletion.hold`: see [`LogConfig::held`].
     pub is_held: bool,
 }
@@ -92,7 +90,6 @@ impl LogConfig {
             producer_id_expiration_ms: layers.get("producer.id.expiration.ms"),
             verify_transactions: layers.get("transaction.partition.verification.enable"),
             preallocate: topic.preallocate,
-            backup_wait_ms: crate::config::tier::backup_wait_ms(layers).filter(|_| tier.is_none()),
             tier,
             is_held: false,
         }

@@ -71,7 +71,7 @@ impl From<BackupRecord> for Record {
     }
 }
 
-/// The state in which a cluster begins to write points. An older backup goes on until they cover it.
+/// The state in which a cluster begins to write points. An old backup is used until they cover it.
 #[must_use]
 pub fn first_state(tiers: &Tiers) -> State {
     let has_old_backup = tiers.heads().values().any(|head| head.is_backup);

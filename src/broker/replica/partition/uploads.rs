@@ -9,7 +9,7 @@ use crate::{
     config::tier::TierConfig,
     log::{LogError, Span, gate::Reason},
     record::{batch::batches, retain::placeholder},
-    replica::tiered::plan::{Cut, LeaderView, View},
+    replica::tiered::plan::{Cut, View},
 };
 
 /// How finely the age of records that are not uploaded is known, as a part of its limit.
@@ -76,33 +76,30 @@ impl Unsaved {
     }
 }
 
-/// A backup keeps what the log keeps. Without `wait_ms` it is turned off.
-const fn backup_config(wait_ms: Option<i64>) -> TierConfig {
-    TierConfig {
-        retention_ms: -1,
-        retention_bytes: -1,
-        local_ms: -1,
-        local_bytes: -1,
-        copies: wait_ms.is_some(),
-        copy_lag_ms: 0,
-        copy_lag_bytes: 0,
-        max_age_ms: if let Some(ms) = wait_ms { ms } else { -1 },
-    }
-}
+/// Nothing expires from an old backup, and nothing is added to it.
+const OLD_BACKUP: TierConfig = TierConfig {
+    retention_ms: -1,
+    retention_bytes: -1,
+    local_ms: -1,
+    local_bytes: -1,
+    copies: false,
+    copy_lag_ms: 0,
+    copy_lag_bytes: 0,
+    max_age_ms: -1,
+};
 
 impl Partition {
-    /// Whether its configs put it into the bucket.
+    /// Whether its configs make it tiered.
     pub(in crate::replica) fn is_uploaded(&self) -> bool {
-        self.settings.log.tier.is_some() || self.settings.log.backup_wait_ms.is_some()
+        self.settings.log.tier.is_some()
     }
 
-    /// The offset below which it may be compacted. What compaction removes before the backup has it
-    /// would be missing from a restore: a key's only value there, a tombstone, or a marker.
+    /// The offset below which it may be compacted.
     pub(in crate::replica) fn cleanable_below(&self) -> Offset {
-        let backed_up = match self.settings.log.backup_wait_ms {
-            Some(_) => self.any_head().map_or(0, |head| head.end()),
-            None => Offset::MAX,
-        };
+        // A leader of 0.6.0 continues an old backup that is not paused, which must then get every
+        // tombstone and marker.
+        let running = self.any_head().filter(|head| head.is_backup && !head.is_paused);
+        let backed_up = running.map_or(Offset::MAX, |head| head.end());
         self.high_watermark.min(backed_up).min(self.cleanable_for_points())
     }
 
@@ -118,7 +115,7 @@ impl Partition {
     /// A log end that the bucket has reached, and when the log ended there; `None` on a follower.
     pub(in crate::replica) fn remote_complete(&self, now_ms: i64) -> Option<(Offset, i64)> {
         let head = self.any_head();
-        if !self.leads() || !self.is_uploaded() || head.is_some_and(|head| head.is_paused) {
+        if !self.leads() || !self.is_uploaded() || head.is_some_and(|head| head.is_backup) {
             return None;
         }
         let end = self.log.log_end_offset();
@@ -153,56 +150,38 @@ impl Partition {
         &mut self,
         from: Offset,
         now: Now,
-    ) -> Result<Option<(Span, LeaderView)>, LogError> {
+    ) -> Result<Option<(Span, View)>, LogError> {
         let Some(span) = self.log.spans_from(from, now)?.first().copied() else { return Ok(None) };
         self.cut_above(from, now)?;
         let stable = self.log.last_stable_offset(self.high_watermark, now)?;
 
         let Some(mut view) = self.leader_view(now)? else { return Ok(None) };
-        view.base.stable = stable;
+        view.stable = stable;
         Ok(Some((span, view)))
-    }
-
-    /// The partition on its leader; `None` for a follower, and while the next head depends on a
-    /// backup or the deletion hold. It first closes the active segment if that is due for upload.
-    ///
-    /// # Errors
-    /// `Io`, `Offline`.
-    pub fn tier_view(&mut self, now: Now) -> Result<Option<View>, LogError> {
-        Ok(self.leader_view(now)?.and_then(LeaderView::into_released))
     }
 
     /// What the leader's driver decides on; `None` for a follower. It first closes the active
     /// segment if that is due for upload.
-    pub(in crate::replica) fn leader_view(
-        &mut self,
-        now: Now,
-    ) -> Result<Option<LeaderView>, LogError> {
+    pub(in crate::replica) fn leader_view(&mut self, now: Now) -> Result<Option<View>, LogError> {
         let is_elected = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some());
         let (log, head) = (Arc::clone(&self.settings.log), self.any_head().cloned());
         if !(self.leads() || is_elected) || (!self.is_uploaded() && head.is_none()) {
             return Ok(None);
         }
-        let is_backup = head.as_ref().map_or_else(|| log.tier.is_none(), |head| head.is_backup);
-        let config = if is_backup { Some(backup_config(log.backup_wait_ms)) } else { log.tier };
+        let is_backup = head.as_ref().is_some_and(|head| head.is_backup);
+        let config = if is_backup { Some(OLD_BACKUP) } else { log.tier };
         let (local_start, log_end) = (self.log.log_start_offset(), self.log.log_end_offset());
         let from = head.as_ref().map_or(0, |head| head.end()).max(local_start);
         let tiered = self.tiered.get_or_insert_default();
         let max_age_ms = config.map_or(-1, |config| config.max_age_ms);
-        // A backup that has missed changes counts for nothing, and one that is off has no age.
-        let saved = match head.as_ref().filter(|head| head.is_paused) {
-            Some(_) if log.backup_wait_ms.is_some() => local_start,
-            Some(_) => log_end,
-            None => from,
-        };
         let overdue_below =
-            if is_elected { 0 } else { tiered.unsaved.update(saved, log_end, max_age_ms, now) };
-        let wanted_start = if is_backup { 0 } else { tiered.wanted_start };
+            if is_elected { 0 } else { tiered.unsaved.update(from, log_end, max_age_ms, now) };
+        let wanted_start = tiered.wanted_start;
         if overdue_below > from {
             self.cut_above(from, now)?;
         }
 
-        let base = View {
+        let mut view = View {
             topic: Arc::clone(&self.log.topic_partition().topic),
             leader_epoch: self.leader_epoch,
             garbage_delay_ms: log.file_delete_delay_ms,
@@ -217,32 +196,26 @@ impl Partition {
             local_start,
             log_end,
             from,
-        };
-        let mut view = LeaderView {
-            base,
-            is_backup,
             is_held: log.is_held,
-            is_superseded: self.brokers.has_points(),
             becomes_tiered: is_backup && log.tier.is_some(),
-            tombstone_ms: log.compact.then_some(log.delete_retention_ms),
+            is_compacted: log.compact,
             high_watermark: self.high_watermark,
-            local_bytes: self.log.size(),
             cut: self.tiered.as_ref().and_then(|tiered| tiered.unsaved.cut.clone()),
         };
 
         if from < log_end && !is_elected {
-            view.base.stable = if mutant(Mutant::TierUploadsUnstable) {
+            view.stable = if mutant(Mutant::TierUploadsUnstable) {
                 log_end
             } else {
                 self.log.last_stable_offset(self.high_watermark, now)?
             };
-            view.base.spans = self.log.spans_from(from, now)?;
+            view.spans = self.log.spans_from(from, now)?;
         }
         if view.closes_active() {
             match self.log.close_active(now) {
                 Err(LogError::Full(_)) => {}
                 done => {
-                    (self.rolled, view.base.spans) =
+                    (self.rolled, view.spans) =
                         (true, done.and_then(|()| self.log.spans_from(from, now))?)
                 }
             }

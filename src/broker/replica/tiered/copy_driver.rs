@@ -6,8 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::{
-    backup_driver::Rewrite,
-    plan::LeaderView,
+    plan::View,
     verdict::Attempts,
     worker_driver::{Worker, epochs, text},
 };
@@ -57,7 +56,6 @@ pub struct Backlog {
     pub(super) is_surveyed: bool,
     survey_at: Option<Mono>,
     surveys: usize,
-    pub(super) rewrite: Option<Rewrite>,
 }
 
 impl Backlog {
@@ -67,11 +65,6 @@ impl Backlog {
 
     pub(super) fn has_attempted(&self, id: Uuid) -> bool {
         self.attempts.contains_key(&id)
-    }
-
-    /// The segments of a backup that is being rewritten.
-    pub(super) fn rewritten(&self) -> &[Segment] {
-        self.rewrite.as_ref().map_or(&[], |rewrite| &rewrite.segments)
     }
 }
 
@@ -84,7 +77,7 @@ impl Worker<'_> {
     pub(super) async fn settled(
         &self,
         backlog: &mut Backlog,
-    ) -> Result<Option<(LeaderView, std::sync::Arc<Head>)>, String> {
+    ) -> Result<Option<(View, std::sync::Arc<Head>)>, String> {
         let view = self.view().await?;
         let head =
             view.as_ref().and_then(|view| view.head.clone()).filter(|head| head.is_settled());
@@ -149,23 +142,15 @@ impl Worker<'_> {
         if deleted == Ok(true) || !backlog.is_surveyed {
             return deleted;
         }
-        let upload = view.next_upload().filter(|_| !head.is_paused);
-        let changed = match (view.remote_expiry(), upload) {
-            _ if view.becomes_tiered => {
-                // A tiered topic adopts what a backup does not.
-                backlog.is_surveyed = false;
-                return self.become_tiered(&view, &head).await;
-            }
+        if view.becomes_tiered && !self.tier.needs_old_backup() {
+            // A tiered topic adopts what an old backup does not.
+            backlog.is_surveyed = false;
+            return self.become_tiered(&view, &head).await.map(|()| true);
+        }
+        let changed = match (view.remote_expiry(), view.next_upload()) {
             (Some(expiry), _) => self.expire(&view, &head, expiry).await,
             (None, Some(span)) => self.upload(&view, &head, span, backlog).await,
-            (None, None) if view.wants_rewrite(&head) => {
-                let done = self.rewrite(&view, &head, backlog).await;
-                return done.inspect_err(|_| backlog.survey_by(later()));
-            }
-            (None, None) => {
-                backlog.rewrite = None;
-                return deleted;
-            }
+            (None, None) => return deleted,
         };
         let (new, garbage) = changed.inspect_err(|_| backlog.survey_by(later()))?;
         // A survey makes the first root sort last.
@@ -175,10 +160,18 @@ impl Worker<'_> {
         Ok(true)
     }
 
+    /// Gives up the old backup `head` for an empty remote log.
+    async fn become_tiered(&self, view: &View, head: &Head) -> Result<(), TierError> {
+        self.check_owner().await?;
+        let empty = Head::empty(&head.folder, view.local_start, head.sequence + 1);
+        let next = head.followed_by(empty, head.listed_end());
+        self.commit(view, Some(Head { is_backup: false, is_paused: false, ..next })).await
+    }
+
     /// Returns whether the head has changed.
     async fn delete_due(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         backlog: &mut Backlog,
     ) -> Result<bool, TierError> {
@@ -201,23 +194,19 @@ impl Worker<'_> {
     }
 
     /// Returns the new head, and the garbage.
-    async fn publish(
-        &self,
-        view: &LeaderView,
-        edit: Edit<'_>,
-    ) -> Result<(Head, Vec<String>), TierError> {
+    async fn publish(&self, view: &View, edit: Edit<'_>) -> Result<(Head, Vec<String>), TierError> {
         let (head, garbage) = edit.finish().await.map_err(text)?;
         self.commit(view, Some(head.clone())).await.map(|()| (head, garbage))
     }
 
-    async fn edit(&self, view: &LeaderView, head: &Head) -> Result<Edit<'_>, TierError> {
+    async fn edit(&self, view: &View, head: &Head) -> Result<Edit<'_>, TierError> {
         self.check_owner().await?;
         Ok(Edit::of(self.tier, Folder::of(self.key, head), head, view.leader_epoch).await?)
     }
 
     async fn expire(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         mut expiry: Expiry,
     ) -> Result<(Head, Vec<String>), TierError> {
@@ -238,7 +227,7 @@ impl Worker<'_> {
         let listed = self.tier.segments_of(&folder, head, -1).await.map_err(|_| why.clone())?;
         let expired = listed.iter().take_while(|segment| expiry.takes(segment.sum())).last();
         if let Some(start) = expired.map(|last| last.sum().end).filter(|end| *end > head.start) {
-            self.commit(view, Some(LeaderView::starting_at(head, start, start))).await?;
+            self.commit(view, Some(View::starting_at(head, start, start))).await?;
         }
         Err(why)
     }
@@ -246,7 +235,7 @@ impl Worker<'_> {
     /// What goes with the batches from `from` to the end of `span`.
     pub(super) async fn facts(
         &self,
-        view: &LeaderView,
+        view: &View,
         from: Offset,
         span: Span,
     ) -> Result<Facts, String> {
@@ -264,7 +253,7 @@ impl Worker<'_> {
 
     async fn upload(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         span: Span,
         backlog: &mut Backlog,
@@ -295,7 +284,7 @@ impl Worker<'_> {
             let now =
                 self.view().await?.filter(|now| now.leader_epoch == epoch && now.from == from);
             let now = now.and_then(|now| Some((now.head.clone()?, now)));
-            let Some((head, now)) = now.filter(|(head, _)| !head.is_paused) else {
+            let Some((head, now)) = now else {
                 return Err("the leader or the log start has changed during an upload".into());
             };
             if now.head != view.head {
@@ -343,7 +332,7 @@ impl Worker<'_> {
     /// Uploads the three objects of a segment of about `bytes`, which follows those of `history`.
     pub(super) async fn send(
         &self,
-        view: &LeaderView,
+        view: &View,
         (head, history): (&Head, &[Epoch]),
         (facts, bytes): (Facts, u64),
         backlog: &mut Backlog,
@@ -360,7 +349,7 @@ impl Worker<'_> {
 
     async fn send_objects(
         &self,
-        view: &LeaderView,
+        view: &View,
         (folder, history): (&Folder, &[Epoch]),
         facts: Facts,
         bytes: u64,

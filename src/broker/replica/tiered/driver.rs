@@ -162,6 +162,7 @@ impl TierDriver {
                 .await
         } else if head.gone_ms.saturating_add(grace_ms) <= now_ms
             && worker.hold(head) == Hold::Nothing
+            && !(head.is_backup && self.tier.needs_old_backup())
         {
             worker.purge(head).await
         } else {
@@ -219,13 +220,9 @@ impl TierDriver {
     /// The partitions that have work in some lane, each with whether that may be any but the last.
     fn round(&self) -> Vec<(Key, bool)> {
         let image = self.client.source().image();
-        // A first head would begin the backup of earlier versions.
-        if self.tier.awaits_points(&image) {
-            return Vec::new();
-        }
         let has_work = |slot: &Arc<crate::replica::table::Slot>| {
             slot.try_lock().is_ok_and(|p| {
-                // The cluster's first head starts its backups, also if nothing is written.
+                // The cluster's first head starts the uploads of its metadata, also if nothing is written.
                 let is_used = p.any_head().is_some() || p.log.is_on_disk() || slot.partition == 0;
                 let is_in_bucket = p.is_uploaded() || p.any_head().is_some();
                 p.awaits_read_back()

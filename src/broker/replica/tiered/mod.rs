@@ -1,12 +1,12 @@
-//! A broker's work on the partitions that are tiered or backed up. `plan` and `verdict` decide;
-//! the `Worker` takes one step for one partition, through a [`Host`]; `driver` schedules the steps.
+//! A broker's work on the partitions that are tiered, or have an old backup (see `tier`). `plan` and
+//! `verdict` decide; the `Worker` takes one step for one partition, through a [`Host`]; `driver`
+//! schedules the steps.
 
-mod backup_driver;
 mod copy_driver;
+mod download_driver;
 pub mod driver;
 pub(crate) mod order_driver;
 pub mod plan;
-mod released;
 mod reupload_driver;
 mod status;
 mod survey_driver;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Backlog,
-    plan::LeaderView,
+    plan::View,
     reupload_driver::Defect,
     survey_driver::Survey,
     worker_driver::{Worker, text},
@@ -108,7 +108,7 @@ impl Worker<'_> {
 
     async fn repair(
         &self,
-        mut view: LeaderView,
+        mut view: View,
         mut head: Arc<Head>,
         mut survey: Survey,
         flags: (bool, bool),
@@ -146,7 +146,7 @@ impl Worker<'_> {
 
     async fn repair_list(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         survey: Survey,
         (skips, executes): (bool, bool),
@@ -165,8 +165,10 @@ impl Worker<'_> {
             }
 
             if head.is_backup {
-                self.commit(view, Some(Head { is_paused: true, ..head.again() })).await?;
-                return Ok(Outcome::note(format!("{why}, so the backup is rewritten")));
+                outcome.problems.push(format!(
+                    "{offsets} of its old backup cannot be read: {why}; put it back, or give up \
+                     that backup with `vltava bucket clean`"
+                ));
             } else if is_local {
                 let fix = "the leader has yet to upload its copy: run this again";
                 outcome.problems.push(format!("the bucket lacks {offsets}: {why}; {fix}"));
@@ -199,29 +201,27 @@ impl Worker<'_> {
 
     async fn clean(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         survey: Survey,
         executes: bool,
     ) -> Result<Outcome, TierError> {
+        let has_old_backup = head.is_backup && head.has_segments();
+        if has_old_backup && self.tier.needs_old_backup() {
+            let note = "its old backup stays until a restore point is complete";
+            return Ok(Outcome::note(note.to_owned()));
+        }
+
         let (names, mut outcome) = (&survey.unlisted.unknown, Outcome::default());
         if !names.is_empty() && self.hold(head) == Hold::Everything {
             return Err(MAY_BE_IN_POINTS.into());
         }
-        let is_off =
-            head.is_backup && !view.becomes_tiered && !view.config.is_some_and(|c| c.copies);
         let mut next = head.again();
-        if is_off && head.has_segments() {
+        if has_old_backup {
             let empty = Head::empty(&head.folder, view.local_start, next.sequence);
             next = head.followed_by(empty, head.end());
             let verb = if executes { "gave up" } else { "would give up" };
-            let why =
-                if view.is_superseded { "points replace it" } else { "the backup is turned off" };
-            outcome.notes.push(format!("{verb} its old backup, as {why}"));
-        } else if head.is_backup && survey.fork.is_some() {
-            next.is_paused = true;
-            let verb = if executes { "is" } else { "would be" };
-            outcome.notes.push(format!("its backup {verb} replaced by what the log has now"));
+            outcome.notes.push(format!("{verb} its old backup"));
         }
         if !names.is_empty() {
             let note = match &survey.fork {

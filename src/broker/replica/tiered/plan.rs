@@ -1,6 +1,6 @@
 //! What the leader of a tiered partition does next.
 
-use std::{ops::Deref, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -12,11 +12,6 @@ use crate::{
     tier::list::Expiry,
 };
 
-/// A backup of a compacted log may be larger than twice the log by so much.
-const REWRITE_BYTES_MIN: u64 = 256 << 10;
-/// And it may have so many segments more than one for each MiB: a restore downloads them in turn.
-const REWRITE_SEGMENTS_MIN: u64 = 256;
-
 /// A tiered partition on its leader, at one moment.
 #[derive(Debug, Clone)]
 pub struct View {
@@ -24,7 +19,7 @@ pub struct View {
     pub topic: Arc<str>,
     /// As it is committed.
     pub head: Option<Arc<Head>>,
-    /// `None` if the topic is no longer tiered. A backup has no retention of its own.
+    /// `None` if the topic is no longer tiered. An old backup has no retention, and no uploads.
     pub config: Option<TierConfig>,
     /// Of this leader.
     pub leader_epoch: LeaderEpoch,
@@ -48,35 +43,16 @@ pub struct View {
     pub garbage_delay_ms: i64,
     /// The wall clock.
     pub now_ms: i64,
-}
-
-/// All that the leader's drivers decide on. [`View`] is released, so new fields go here.
-#[derive(Debug, Clone)]
-pub(in crate::replica) struct LeaderView {
-    pub(in crate::replica) base: View,
     /// `vltava.deletion.hold`: nothing leaves the bucket.
-    pub(in crate::replica) is_held: bool,
-    /// The head is, or is to be, that of a backup.
-    pub(in crate::replica) is_backup: bool,
-    /// Restore points have replaced such backups, which stay as they are.
-    pub(in crate::replica) is_superseded: bool,
-    /// The topic has a backup, but is tiered now.
-    pub(in crate::replica) becomes_tiered: bool,
-    /// `delete.retention.ms`, if the topic is compacted.
-    pub(in crate::replica) tombstone_ms: Option<i64>,
-    pub(in crate::replica) high_watermark: Offset,
-    /// Of the local log.
-    pub(in crate::replica) local_bytes: u64,
+    pub is_held: bool,
+    /// The head is that of an old backup, but the topic is tiered now.
+    pub becomes_tiered: bool,
+    /// Whether the topic is compacted.
+    pub is_compacted: bool,
+    /// Of this leader.
+    pub high_watermark: Offset,
     /// Where an upload may end although no segment does.
     pub(in crate::replica) cut: Option<Cut>,
-}
-
-impl Deref for LeaderView {
-    type Target = View;
-
-    fn deref(&self) -> &View {
-        &self.base
-    }
 }
 
 /// A log end of the past. Uploading up to it leaves the active segment open: rolling it for every
@@ -167,9 +143,7 @@ impl View {
         let (first, expiry) = (head.first?, self.expiry(head)?);
         (head.listed_start < head.start || { expiry }.takes(first)).then_some(expiry)
     }
-}
 
-impl LeaderView {
     /// The part of `span`, which begins at `from`, that ends at the cut.
     pub(super) fn up_to_cut(&self, from: Offset, span: &Span) -> Option<Span> {
         let end = self.cut.as_ref()?.end;
@@ -186,27 +160,12 @@ impl LeaderView {
         self.due().first().copied().filter(|span| span.end <= self.stable).or_else(part)
     }
 
-    /// Whether the backup is to be rewritten from the local log: it has missed changes, or
-    /// compaction has removed most of it.
-    pub(super) fn wants_rewrite(&self, head: &Head) -> bool {
-        let all = head.summary();
-        let is_bloated = all.bytes > 2 * self.local_bytes + REWRITE_BYTES_MIN
-            || all.segments > REWRITE_SEGMENTS_MIN + (self.local_bytes >> 20);
-        self.is_backup
-            && self.config.is_some_and(|config| config.copies)
-            && (head.is_paused || (self.tombstone_ms.is_some() && is_bloated && !self.is_held))
-    }
-
     /// A partition's first head. The bucket may have records below the local log, as of a topic
     /// that a recovery found only on disk, so this start releases nothing.
     fn first_head(&self) -> Head {
         let start = self.local_start.max(self.wanted_start);
         let is_decided = self.wanted_start >= self.local_start;
-        Head {
-            released_below: (!is_decided).then_some(0),
-            is_backup: self.is_backup,
-            ..Head::empty(&self.topic, start, 1)
-        }
+        Head { released_below: (!is_decided).then_some(0), ..Head::empty(&self.topic, start, 1) }
     }
 
     /// `head` with the log starting at `start`, and a decision having deleted what lies below
@@ -219,7 +178,8 @@ impl LeaderView {
         head.followed_by(next, decided)
     }
 
-    /// A backup starts where the log does, once the survey has seen what lies below.
+    /// An old backup keeps its records, also those that the log deletes. It is marked as paused, so
+    /// that after a rollback 0.6.0 does not continue it over what compaction has removed meanwhile.
     fn next_of_backup(&self, head: &Head) -> Option<Head> {
         if head.is_restoring {
             let is_done = !self.is_elected && self.high_watermark >= head.end();
@@ -229,14 +189,7 @@ impl LeaderView {
                 ..head.again()
             });
         }
-        let is_on = self.config.is_some_and(|config| config.copies);
-        if !is_on && !self.becomes_tiered && !head.is_paused {
-            return Some(Head { is_paused: true, ..head.again() });
-        }
-        let stays = self.is_held || self.becomes_tiered || self.is_superseded;
-        let follows = self.local_start > head.start && !stays;
-        let decided = if head.is_unexplored() { 0 } else { self.local_start };
-        follows.then(|| Self::starting_at(head, self.local_start, decided))
+        (!head.is_paused).then(|| Head { is_paused: true, ..head.again() })
     }
 
     /// The next head, if it needs nothing from the bucket: so DeleteRecords works and the disk does

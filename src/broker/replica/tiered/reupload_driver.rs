@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use super::{
     Backlog,
-    plan::LeaderView,
+    plan::View,
     worker_driver::{Worker, text},
 };
 use crate::{
@@ -83,7 +83,7 @@ impl Worker<'_> {
     /// Uploads one local segment that `own` lacks. Returns the offsets, if there was one.
     pub(super) async fn reupload(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         own: &Found,
         backlog: &mut Backlog,

@@ -110,7 +110,6 @@ impl ReplicaTable {
     pub(in crate::replica) fn publish_heads(&self, delta: &Delta, image: &Image) {
         self.tiered.tiers.store(Arc::new(image.tiers().clone()));
         let backups = Backups::of(image.tiers());
-        self.brokers.set_has_points(backups.is_active());
         for key in delta.changed_heads() {
             let Some(slot) = self.by_id(key.0, key.1) else { continue };
             let (tier, head) =
@@ -215,7 +214,7 @@ impl ReplicaTable {
         let now = self.clock.now().mono;
         for slot in self.tiered_slots(image) {
             let Ok(partition) = slot.try_lock() else { continue };
-            let is_in_points = partition.is_in_points() && self.brokers.has_points();
+            let is_in_points = partition.is_in_points();
             if !partition.is_uploaded() && partition.any_head().is_none() && !is_in_points {
                 continue;
             }

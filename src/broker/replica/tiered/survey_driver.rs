@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Backlog,
-    plan::LeaderView,
+    plan::View,
     verdict::{Evidence, Needed, Sorted},
     worker_driver::{Worker, text},
 };
@@ -57,7 +57,7 @@ impl Worker<'_> {
     /// Whether the local log has the last batch of `candidate`, or has had it.
     async fn has_locally(
         &self,
-        view: &LeaderView,
+        view: &View,
         folder: &Folder,
         candidate: &Candidate,
     ) -> Result<bool, String> {
@@ -74,31 +74,15 @@ impl Worker<'_> {
         };
         let from = remote.last_offset().max(view.local_start);
         let local = BatchHeader::read(&self.read(view.leader_epoch, from, view.log_end).await?);
-        let is_compacted = view.tombstone_ms.is_some();
         // Epochs are not enough: a cluster that starts from old disks uses the same ones again.
-        Ok(local.ok().filter(|local| local.base_offset <= from).map_or(is_compacted, |local| {
-            (local.base_offset, local.partition_leader_epoch)
-                == (remote.base_offset, remote.partition_leader_epoch)
-                && (local.crc == remote.crc || local.records_count < remote.records_count)
-        }))
-    }
-
-    /// Why the backup `head` is not of this log.
-    async fn backup_fork(&self, view: &LeaderView, head: &Head) -> Result<Option<String>, String> {
-        let last = head.end() - 1;
-        if !head.is_backup || head.is_paused || !head.has_segments() || last < view.local_start {
-            return Ok(None);
-        }
-        let epoch = self.with(move |p, now| p.log.epoch_at(last, now)).await?.map_err(text)?;
-        // Compaction can remove all batches of an epoch.
-        let differs = epoch.is_some_and(|epoch| epoch > head.end_epoch);
-        Ok((last >= view.log_end || differs).then(|| {
-            format!(
-                "its backup has records up to offset {last} that the log has lost, by an unclean \
-                 election or with a disk, so the backup has stopped. A read-only `vltava restore` \
-                 can serve them; `vltava bucket clean` gives them up"
-            )
-        }))
+        Ok(local.ok().filter(|local| local.base_offset <= from).map_or(
+            view.is_compacted,
+            |local| {
+                (local.base_offset, local.partition_leader_epoch)
+                    == (remote.base_offset, remote.partition_leader_epoch)
+                    && (local.crc == remote.crc || local.records_count < remote.records_count)
+            },
+        ))
     }
 
     async fn own_list(&self, head: &Head) -> Result<Found, String> {
@@ -139,7 +123,7 @@ impl Worker<'_> {
     /// Looks, and changes nothing.
     pub(super) async fn look(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         backlog: &Backlog,
     ) -> Result<Survey, String> {
@@ -147,7 +131,7 @@ impl Worker<'_> {
         let roots = own.root.iter().flat_map(|(name, root)| {
             root.pages.iter().map(|page| page.name.as_str()).chain([name.as_str()])
         });
-        let in_use = own.list.segments.iter().chain(backlog.rewritten()).map(key_of).collect();
+        let in_use = own.list.segments.iter().map(key_of).collect();
         let (inventory, lists) = (&own.inventory, roots.collect());
         let needed = self.needed(head, &inventory.folder).await?;
         let mut evidence =
@@ -155,7 +139,7 @@ impl Worker<'_> {
         let described = self.tier.describe(inventory, evidence.to_describe(view.from)).await;
         evidence.described = described.map_err(text)?.into_iter().map(|(c, _)| c).collect();
         let url = self.tier.store.url(&inventory.folder.segments());
-        let mut fork = self.backup_fork(view, head).await?;
+        let mut fork = None;
         let last = evidence.beyond().max_by_key(|c| c.described.end_offset);
         let is_intact = own.root.as_ref().map_or("", |(name, _)| name) == head.root;
         if let Some(last) = last.filter(|c| view.config.is_some() && !backlog.has_attempted(c.id))
@@ -174,17 +158,6 @@ impl Worker<'_> {
                  deleted. {keep}. If they are not needed, `vltava bucket clean` removes them",
                 last.described.end_offset
             ));
-        } else if head.is_backup
-            && !view.becomes_tiered
-            && head.is_unexplored()
-            && evidence.has_earlier()
-        {
-            fork = Some(format!(
-                "{url} has records below offset {}, where the log starts, so the backup has \
-                 stopped. If the topic was tiered, set remote.storage.enable=true; otherwise run \
-                 `vltava bucket clean`",
-                head.start
-            ));
         }
         let is_behind = (!head.has_segments() && evidence.has_earlier())
             || (last.is_some() && view.local_start > head.end());
@@ -200,7 +173,7 @@ impl Worker<'_> {
     /// that is still on its way can list it then, and an old leader's commit fails.
     pub(super) async fn delete_fenced(
         &self,
-        view: &LeaderView,
+        view: &View,
         next: Head,
         groups: &[(&[String], Reason)],
     ) -> Result<(), TierError> {
@@ -217,7 +190,7 @@ impl Worker<'_> {
     /// Commits a root for `list`, above the `sequence` of every other.
     pub(super) async fn replace_list(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         sequence: u64,
         list: List,
@@ -229,7 +202,7 @@ impl Worker<'_> {
     }
 
     /// Takes the segments that join the local log into the head. Returns whether there are any.
-    async fn adopt_missed(&self, view: &LeaderView, head: &Head) -> Result<bool, TierError> {
+    async fn adopt_missed(&self, view: &View, head: &Head) -> Result<bool, TierError> {
         let start = if head.has_segments() { head.start } else { head.released().min(head.start) };
         let end = if head.has_segments() { head.end() } else { start };
         let wanted = Wanted {
@@ -261,7 +234,7 @@ impl Worker<'_> {
     /// name, so the first survey of a leader does not yet `delete`.
     pub(super) async fn survey(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         backlog: &mut Backlog,
         deletes: bool,
@@ -282,13 +255,6 @@ impl Worker<'_> {
         let defects =
             || survey.own.list.segments.iter().map(|s| self.tier.defect(&survey.own.inventory, s));
         let defect = defects().flatten().next().map(|e| e.to_string());
-        if head.is_backup && !head.is_paused && defect.is_some() {
-            // The local log has what is missing.
-            return self
-                .commit(view, Some(Head { is_paused: true, ..head.again() }))
-                .await
-                .map(|()| true);
-        }
         self.with(move |p, _| p.note_defect(defect)).await?;
         if survey.is_list_lost()
             || survey.own.root.as_ref().is_some_and(|(name, _)| *name != head.root)
@@ -332,10 +298,8 @@ impl Worker<'_> {
         let goes = (is_off && !head.has_segments()) || mutant(Mutant::TierSweepsUnfenced);
         let rest = if goes { &unknown[..] } else { &[] };
         if released.is_empty() && failed.is_empty() && rest.is_empty() {
-            let is_unused =
-                head.is_backup && head.is_paused && !view.config.is_some_and(|c| c.copies);
             let is_done =
-                (is_off || is_unused) && !head.has_segments() && backlog.garbage.is_empty();
+                (is_off || head.is_backup) && !head.has_segments() && backlog.garbage.is_empty();
             return if is_done { self.commit(view, None).await.map(|()| true) } else { Ok(false) };
         }
         let groups = [
@@ -350,7 +314,7 @@ impl Worker<'_> {
     /// newest root at the last look. Returns whether the start has moved.
     pub(super) async fn follow_owner(
         &self,
-        view: &LeaderView,
+        view: &View,
         head: &Head,
         seen: &mut String,
     ) -> Result<bool, TierError> {
@@ -375,8 +339,7 @@ impl Worker<'_> {
             start = inventory.segments.keys().next().map_or(start, |(base, _)| start.min(*base));
         }
         if start > head.start {
-            self.commit(view, Some(LeaderView::starting_at(head, start.min(head.end()), 0)))
-                .await?;
+            self.commit(view, Some(View::starting_at(head, start.min(head.end()), 0))).await?;
         }
         *seen = newest.filter(|_| start == owner_start).unwrap_or_default();
         Ok(start > head.start)

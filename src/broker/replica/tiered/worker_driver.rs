@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{channel::oneshot, future::BoxFuture};
 
-use super::plan::LeaderView;
+use super::plan::View;
 use crate::{
     base::{LeaderEpoch, Mutant, NodeId, Now, Offset, mutant},
     config::tier::URL,
@@ -81,16 +81,12 @@ impl Worker<'_> {
         result.await.map_err(|_| "the replica is gone, or its log directory is stalled".to_owned())
     }
 
-    pub(super) async fn view(&self) -> Result<Option<LeaderView>, String> {
+    pub(super) async fn view(&self) -> Result<Option<View>, String> {
         self.with(Partition::leader_view).await?.map_err(text)
     }
 
     /// Replaces the head of `view`, and waits until the replica knows that.
-    pub(super) async fn commit(
-        &self,
-        view: &LeaderView,
-        head: Option<Head>,
-    ) -> Result<(), TierError> {
+    pub(super) async fn commit(&self, view: &View, head: Option<Head>) -> Result<(), TierError> {
         let previous = view.head.as_ref().map_or(0, |head| head.sequence);
         self.host.commit(self.key, view.leader_epoch, previous, head).await?;
         for pause in APPLY_PAUSES_MS {
@@ -191,12 +187,7 @@ impl Worker<'_> {
     }
 
     /// After a quorum recovery the bucket may be ahead of the head.
-    async fn find(
-        &self,
-        view: &LeaderView,
-        head: &Head,
-        folder: &Folder,
-    ) -> Result<Head, TierError> {
+    async fn find(&self, view: &View, head: &Head, folder: &Folder) -> Result<Head, TierError> {
         // A recovery gives a partition without a head one that starts at 0.
         let known = |end| (end > 0 || head.has_segments()).then_some(head.start..end);
         let found = |end| newest_after(self.tier, folder, known(end), head);
@@ -228,12 +219,7 @@ impl Worker<'_> {
     }
 
     /// Lists the segments that Apache Kafka has uploaded.
-    async fn adopt(
-        &self,
-        view: &LeaderView,
-        head: &Head,
-        folder: Folder,
-    ) -> Result<Head, TierError> {
+    async fn adopt(&self, view: &View, head: &Head, folder: Folder) -> Result<Head, TierError> {
         self.tier.check_owner(&self.host.tiers()).await?;
         let saved = self.with(|p, _| p.log.kafka_epochs()).await?.map_err(text)?;
         let none = "this replica was not taken over from Apache Kafka, so it does not know the \

@@ -42,7 +42,7 @@ fn at_stage(restore: &Restore, stage: Stage) -> Restore {
 impl Turn<'_> {
     pub(in crate::controller) fn change_backup(&mut self, change: Change) -> Outcome {
         outcome(match change.kind {
-            Some(Kind::Start(start)) => self.start_points(start.is_automatic),
+            Some(Kind::Start(_)) => self.start_points(),
             Some(Kind::Activate(_)) => self.activate_points(),
             Some(Kind::Begin(restore)) => self.begin_restore(restore),
             Some(Kind::Create(create)) => self.create_restored(create),
@@ -62,15 +62,11 @@ impl Turn<'_> {
         self.write_gated(RECORDS_VERSION_POINTS, "Restore points", records)
     }
 
-    fn start_points(&mut self, is_automatic: bool) -> Result<(), Refusal> {
+    fn start_points(&mut self) -> Result<(), Refusal> {
         if self.backups().state().is_some() {
             return Ok(());
         }
         self.check_buckets()?;
-        let has_old_backup = self.image().tiers().heads().values().any(|head| head.is_backup);
-        if is_automatic && has_old_backup {
-            return Err(invalid("The cluster has a backup already: run `vltava backup enable`."));
-        }
 
         let mut records = vec![BackupRecord::State(first_state(self.image().tiers())).into()];
         if self.image().tiers().owner().is_none() {

@@ -46,10 +46,9 @@ keys! {
     /// and none expires before an earlier one. The time does not count while no points are written.
     "vltava.remote.storage.backup.retention.ms": long(259_200_000).min(0).cluster_wide()
         => backup_retention_ms: i64;
-    /// Whether a cluster that has no backup yet starts with restore points, which ends rollback to
-    /// 0.4.0. Otherwise it starts with the backup of that version, until `vltava backup enable`.
+    /// Whether a cluster that has no backup yet starts with restore points.
     "vltava.remote.storage.backup.start.with.points": boolean(true).broker()
-        => starts_with_points: bool;
+        .unused("every backup uses restore points");
     /// How long, in milliseconds, the objects of a deleted topic stay in the bucket. A cluster
     /// that was down while a copy of it deleted the topic has that long to return.
     "vltava.remote.storage.delete.grace.ms": long(86_400_000).min(0).cluster_wide()
