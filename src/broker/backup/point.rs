@@ -387,7 +387,8 @@ impl Draft<'_> {
             is_consistent,
             behind: u32::try_from(behind).unwrap_or(u32::MAX),
             record_bytes: body.partitions.iter().map(chain_bytes).fold(0, u64::saturating_add),
-            was_complete: before.was_complete || behind == 0,
+            was_complete: before.was_complete
+                || (behind == 0 && body.groups_behind_ms < UNKNOWN_AGE_MS),
             last_exact: if before.last_exact >= oldest { before.last_exact } else { 0 },
             last_exact_ms: before.last_exact_ms.saturating_add(self.since_ms),
             ..self.header

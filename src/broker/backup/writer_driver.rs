@@ -211,7 +211,7 @@ impl Service {
         if point.is_some() {
             self.mark_points(known.parent().is_none()).await;
         }
-        if point.is_some_and(|point| point.header.behind == 0)
+        if point.is_some_and(|point| point.header.behind == 0 && point.is_complete())
             && !Backups::of(self.host.image().tiers()).is_active()
         {
             // After a failure the next point asks again.
