@@ -45,7 +45,7 @@ use crate::{
 };
 
 const FORMATS: [u32; 9] = [1, 2, 3, 4, 5, 6, 7, 9, 10];
-const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
+pub(crate) const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
 /// Records that format 2 added: the command that writes one, the one that shows it, and what it shows.
@@ -86,6 +86,11 @@ fn tar(words: &[&str], archive: &Path, folder: &Path) {
         command.args(["data", "bucket"].iter().filter(|name| folder.join(name).exists()));
     }
     assert!(command.status().unwrap().success(), "{}", archive.display());
+}
+
+/// Creates `data` in `dir`, and `bucket` if that format has one.
+pub(crate) fn extract(format: u32, dir: &Path) {
+    tar(&["-x", "-z"], &archive(format), dir);
 }
 
 fn node() -> Cluster {
@@ -153,7 +158,7 @@ fn fill(node: &Node) {
 }
 
 /// Finds all that [`fill`] wrote.
-fn check(node: &Node) {
+pub(crate) fn check(node: &Node) {
     let mut committed = node.client();
     committed.set("isolation.level", "read_committed");
     let found = read(committed, "plain", 1, 520);
@@ -210,7 +215,7 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
     for format in FORMATS {
         let mut cluster = node_of(format);
         let node = &mut cluster.nodes[0];
-        tar(&["-x", "-z"], &archive(format), &node.dir);
+        extract(format, &node.dir);
         if format >= 6 {
             let verified = crate::healing::vltava(&format!("restore verify -c {}", node.config()));
             let records = if format == 6 { 10 } else { 553 };
@@ -276,7 +281,7 @@ fn a_new_disk_that_was_formatted_first_starts_when_listed_last() {
     };
     let (new_first, new_last) = (order(&new, &old), order(&old, &new));
     let node = &mut cluster.nodes[0];
-    tar(&["-x", "-z"], &archive(1), &node.dir);
+    extract(1, &node.dir);
     node.configure(&new_first);
     let words = ["storage", "format", "-g", "-t", CLUSTER_ID, "-c", &node.config()];
     assert!(Command::new(env!("CARGO_BIN_EXE_vltava")).args(words).status().unwrap().success());

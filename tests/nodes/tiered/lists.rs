@@ -110,12 +110,8 @@ fn a_recovery_after_a_start_from_a_stopped_nodes_copy_needs_the_option() {
 }
 
 /// Recovers from metadata that lacks the topic `t`, or only its tiering.
-fn recover_from_before_tiering(
-    settings: &str,
-    is_known: bool,
-    has_bucket: bool,
-) -> (Cluster, Bucket) {
-    let (mut cluster, bucket) = start(1, settings);
+fn recover_from_before_tiering(is_known: bool, has_bucket: bool) -> (Cluster, Bucket) {
+    let (mut cluster, bucket) = start(1, "");
     let node = cluster.node_mut(1);
     let (metadata, old) = (node.data.join("__cluster_metadata-0"), node.dir.join("old"));
     let untiered = |node: &Node| create(node, &[("remote.storage.enable", "false")]);
@@ -147,13 +143,10 @@ fn recover_from_before_tiering(
     (cluster, bucket)
 }
 
-const BACKUP: &str = "vltava.remote.storage.backup.age.ms=3600000\n\
-                      vltava.remote.storage.backup.start.with.points=false\n";
-
 #[test]
 fn recover_finds_in_the_bucket_that_a_topic_was_tiered() {
-    for (settings, is_known) in [("", false), (BACKUP, true)] {
-        let (cluster, _bucket) = recover_from_before_tiering(settings, is_known, true);
+    for is_known in [false, true] {
+        let (cluster, _bucket) = recover_from_before_tiering(is_known, true);
         // A topic that was only on disk has lost its configs.
         assert_eq!(alter(cluster.node(1), &[("internal.segment.bytes", "100000")]), None);
         write(cluster.node(1), 400..500);
@@ -164,19 +157,14 @@ fn recover_finds_in_the_bucket_that_a_topic_was_tiered() {
 
 #[test]
 fn after_a_recovery_without_the_bucket_the_config_brings_the_remote_records_back() {
-    let unserved = "records of topic t that the cluster does not serve";
-    for (settings, diagnosis) in [("", unserved), (BACKUP, "has records below offset 360")] {
-        let (cluster, _bucket) = recover_from_before_tiering(settings, false, false);
-        let node = cluster.node(1);
-        await_doctor(node, diagnosis);
-        let is_whole = |row: &str| row.split_whitespace().take(2).eq(["t-0", "0"]);
-        eventually("a restore has them", || {
-            plan(node).is_ok_and(|plan| plan.lines().any(is_whole))
-        });
-        assert_eq!(alter(node, &[("remote.storage.enable", "true")]), None);
-        await_offset(node, EARLIEST, 0);
-        assert_reads(&cluster, 0..400);
-    }
+    let (cluster, _bucket) = recover_from_before_tiering(false, false);
+    let node = cluster.node(1);
+    await_doctor(node, "records of topic t that the cluster does not serve");
+    let is_whole = |row: &str| row.split_whitespace().take(2).eq(["t-0", "0"]);
+    eventually("a restore has them", || plan(node).is_ok_and(|plan| plan.lines().any(is_whole)));
+    assert_eq!(alter(node, &[("remote.storage.enable", "true")]), None);
+    await_offset(node, EARLIEST, 0);
+    assert_reads(&cluster, 0..400);
 }
 
 #[test]

@@ -60,9 +60,9 @@ class Layout:
     offsets_replicas: int = 3
     #: What a follower fetches at a time. With 1, a few records keep it behind for a while.
     fetch_kib: int = 1024
-    #: If a step needs a bucket. `old`: as after an upgrade from 0.4.0. `often`: a restore point every second.
+    #: If a step needs a bucket. `off`: only tiered topics are in it. `often`: a restore point every second.
     #: `rare`: only those that a step or a stop asks for.
-    backup: str = "old"
+    backup: str = "off"
     #: 1: the nodes have the minimum memory budget.
     min_memory: int = 0
     #: 1: the clients of `overload` run beside all steps.

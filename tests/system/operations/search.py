@@ -42,7 +42,7 @@ def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
         secured=int("access" in enabled),
         offsets_replicas=draw(st.sampled_from([3, 3, 1])),
         fetch_kib=draw(st.sampled_from([1024, 1, 1])),
-        backup=draw(st.sampled_from(["rare", "often", "old"])) if "bucket" in enabled else "old",
+        backup=draw(st.sampled_from(["rare", "often", "off"])) if "bucket" in enabled else "off",
     )
     return replace(layout, holds=int(layout.fs == "ext4" and layout.directories == 1))
 
@@ -105,7 +105,7 @@ def add_overlap(script: Script) -> Script:
     # Few scripts have a bucket, so those mostly restore.
     brokers = script.layout.nodes - (script.layout.controllers == 1)
     weights = {"disturb_promotion": 1, "disturb_decommission": 2 * (brokers >= BROKERS_MIN), "disturb_cluster_restore": 6 * has_bucket,
-               "disturb_topic_restore": 9 * (has_bucket and script.layout.backup != "old")}
+               "disturb_topic_restore": 9 * (has_bucket and script.layout.backup != "off")}
     insert(chance.choices(list(weights), list(weights.values()))[0])
 
     layout = replace(script.layout, slow_disks=script.layout.slow_disks | (slow in SLOW_DISKS),

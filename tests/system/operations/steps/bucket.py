@@ -15,10 +15,10 @@ from ..store import S3, Directory, segment_of
 from ..world import World, now_ms
 from . import disks
 from .producers import abort_all, write
-from .topics import ROLLING, configure_broker, printed_id, unprotect
+from .topics import ROLLING, printed_id, unprotect
 
 BACKUP_AGE = "vltava.remote.storage.backup.age.ms"
-BACKUPS = {"old": {"vltava.remote.storage.backup.start.with.points": "false"}, "often": {BACKUP_AGE: "2000"}, "rare": {BACKUP_AGE: "3600000"}}
+BACKUPS = {"off": {}, "often": {BACKUP_AGE: "2000"}, "rare": {BACKUP_AGE: "3600000"}}
 TIERED = ROLLING | {"remote.storage.enable": "true", "local.retention.ms": "500"}
 #: Longer than `segment.ms`.
 ROLL_SECONDS = 0.7
@@ -29,7 +29,7 @@ SWEEP_SECONDS = 3
 class Bucket:
     def __init__(self, world: World) -> None:
         deployment, self.lost_owner = world.deployment, False
-        self.backs_up = self.has_points = deployment.layout.backup != "old"
+        self.has_points = deployment.layout.backup != "off"
         #: The metadata is from before the bucket was taken back from a restored cluster.
         self.lost_claim = False
         #: `bucket repair` has failed to write deleted lists again.
@@ -166,14 +166,6 @@ def reject_uploads(world: World) -> None:
     except disk.NotRun:
         raise Skip from None  # An upload has a file open.
     world.inject("reject_uploads", None, lambda: store.set_writable(True))
-
-
-@step("bucket", 2)
-def back_up(world: World) -> None:
-    if world.part(Bucket).has_points:
-        raise Skip
-    configure_broker(world, "", {BACKUP_AGE: "2000"})
-    world.part(Bucket).backs_up = True
 
 
 @step("bucket", 2, what=["lists", "owner"])

@@ -23,7 +23,7 @@ class Marks:
 
 @step("bucket", 1)
 def enable_points(world: World) -> None:
-    """The way of an upgraded cluster."""
+    """Turns the backup on in a running cluster."""
     def enable() -> None:
         if not (done := world.tool("backup", "enable")).is_ok:
             claim_if_advised(world)
@@ -33,7 +33,7 @@ def enable_points(world: World) -> None:
         raise Skip
     settle(world)
     configure_broker(world, "", {BACKUP_AGE: "2000"})
-    bucket.backs_up = bucket.has_points = True
+    bucket.has_points = True
     world.insist("points", enable)
 
 

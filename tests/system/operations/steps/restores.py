@@ -41,7 +41,7 @@ def spare(world: World) -> Copy:
 
 
 def saved(world: World) -> list[Partition]:
-    return [p for p in world.model.partitions() if (is_tiered(p) or world.part(Bucket).backs_up) and p not in world.spoiled]
+    return [p for p in world.model.partitions() if (is_tiered(p) or world.part(Bucket).has_points) and p not in world.spoiled]
 
 
 def twin(partition: Partition) -> Partition:
