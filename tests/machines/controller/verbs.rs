@@ -2,7 +2,7 @@
 
 use vltava_app::base::{Mono, NodeId, Uuid};
 use vltava_app::controller::command::SubmitCommand;
-use vltava_app::controller::{Command, Core, Draft};
+use vltava_app::controller::{Command, Core, Draft, Reply};
 use vltava_app::metadata::Record;
 use vltava_app::pb::controller as pb;
 
@@ -65,16 +65,52 @@ impl World {
         self.now_ms = end;
     }
 
-    /// Lets time pass while brokers send heartbeats, of which nothing is told.
+    /// Lets time pass while brokers send heartbeats, which are not printed, and hand over.
     pub(crate) fn live(&mut self, ms: u64, brokers: &[i32]) {
         for _ in 0..ms / 2000 {
             self.wait(2000);
             for id in brokers {
                 let told = std::mem::take(&mut self.out);
-                self.beat(&Words::of(&id.to_string()));
+                let heartbeat = self.heartbeat(&Words::of(&id.to_string()));
+                let reply = self.decide(Command::Heartbeat(heartbeat));
                 self.out = told;
+
+                if let Reply::Heartbeat(reply) = reply
+                    && !reply.wanted_leaders.is_empty()
+                {
+                    self.hand_over(*id, &reply.wanted_leaders);
+                }
             }
         }
+    }
+
+    /// Commits the records of `command`, and returns its reply instead of printing it.
+    fn decide(&mut self, command: Command) -> Reply {
+        let mut draft = self.draft();
+        let outcome = self.core.handle(command, &mut draft, self.now());
+        self.draft = Some(draft);
+        self.commit();
+        outcome.settle(self.image())
+    }
+
+    fn hand_over(&mut self, broker_id: i32, wanted: &[pb::WantedLeader]) {
+        let item = |wanted: &pb::WantedLeader| {
+            let id = Uuid(wanted.topic_id[..].try_into().unwrap());
+            let p = self.image().topics().partition(id, wanted.partition).unwrap();
+            let (broker_id, broker_epoch) = (wanted.successor, self.epoch_of(wanted.successor));
+            pb::HandOverItem {
+                topic_id: wanted.topic_id.clone(),
+                partition: wanted.partition,
+                leader_epoch: p.leader_epoch,
+                partition_epoch: p.partition_epoch,
+                successor: Some(pb::IsrMember { broker_id, broker_epoch }),
+                ..Default::default()
+            }
+        };
+        let partitions = wanted.iter().map(item).collect();
+        let proposal =
+            pb::HandOver { broker_id, broker_epoch: self.epoch_of(broker_id), partitions };
+        self.decide(Command::Submit(SubmitCommand::HandOver(proposal)));
     }
 
     pub(crate) fn register(&mut self, w: &Words<'_>) {
@@ -106,8 +142,12 @@ impl World {
     }
 
     pub(crate) fn beat(&mut self, w: &Words<'_>) {
+        self.command(Command::Heartbeat(self.heartbeat(w)));
+    }
+
+    fn heartbeat(&self, w: &Words<'_>) -> pb::HeartbeatRequest {
         let broker_id = w.number(0);
-        self.command(Command::Heartbeat(pb::HeartbeatRequest {
+        pb::HeartbeatRequest {
             broker_id,
             broker_epoch: w.named("epoch").unwrap_or_else(|| self.epoch_of(broker_id)),
             metadata_offset: w.named("at").unwrap_or(self.image().position.offset),
@@ -123,8 +163,10 @@ impl World {
                 ids: dirs.into_iter().map(|d| dir(broker_id, d)).collect(),
             }),
             force_shut_down: w.has("force"),
+            report_version: 1,
+            report: Some(pb::ReplicaReport::default()),
             ..pb::HeartbeatRequest::default()
-        }));
+        }
     }
 
     pub(crate) fn create(&mut self, w: &Words<'_>) {

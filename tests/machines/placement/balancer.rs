@@ -422,7 +422,7 @@ fn a_cancelled_move_keeps_an_eligible_replica_until_it_stalls() {
 #[test]
 fn a_reverted_move_claims_no_space_and_keeps_its_new_replica_until_the_read_back() {
     let mut f = pair(50 * MIB);
-    f.w.confirms_reverts = true;
+    f.w.reads_back = false;
     f.manage(Action::Run, -1).unwrap();
     f.sizes.fill(15 * MIB);
     f.live(1000);
@@ -462,7 +462,7 @@ fn a_drain_names_the_dead_broker_that_it_waits_for_and_ends_when_that_leaves_too
 #[test]
 fn a_drain_says_how_to_end_a_cancelled_move_whose_original_broker_is_dead() {
     let mut f = Fleet::new(&[""; 3], &[&[1]], MIB);
-    f.w.confirms_reverts = true;
+    f.w.reads_back = false;
     f.w.set("t", "unclean.leader.election.enable", "true");
     f.w.reassign("t", 0, Some(&[2]));
     f.w.isr("t", 0, &[1, 2]);

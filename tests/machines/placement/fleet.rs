@@ -44,7 +44,7 @@ impl Fleet {
     /// directories.
     pub(crate) fn new(racks: &[&str], assignments: &[&[i32]], size: u64) -> Self {
         let (mut w, mut disks) = (World::new(true), BTreeMap::new());
-        w.hands_over = true;
+        w.reads_back = true;
         for (broker, rack) in (1..).zip(racks) {
             w.start_in(broker, Some(*rack).filter(|rack| !rack.is_empty()));
             disks.insert(broker, Disk { total: 1 << 40, other: 0 });

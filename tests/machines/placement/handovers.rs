@@ -14,7 +14,6 @@ use super::{
 /// Broker 2 leads a partition that prefers broker 1.
 fn imbalanced() -> World {
     let mut w = World::with(true, &[1, 2, 3]);
-    w.hands_over = true;
     w.create("t", &[&[2, 1, 3]]);
     w.reassign("t", 0, Some(&[1, 2, 3]));
     w.beat(2);
@@ -64,28 +63,16 @@ fn a_move_needs_safe_copies_and_a_successor() {
 #[test]
 fn a_cancellation_waits_until_a_new_replica_has_handed_back() {
     let mut w = World::with(true, &[1, 2, 3]);
-    w.hands_over = true;
     w.create("t", &[&[1]]);
     w.reassign("t", 0, Some(&[2, 3]));
     w.isr("t", 0, &[1, 2]);
     w.hand_over(w.proposal("t", 0, &[], Some(2)));
     w.beat(2);
 
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
-    w.live(1, &[1, 2, 3]);
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::None);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
+    assert_eq!(w.led("t", 0).0, 2);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!(w.led("t", 0), (1, vec![1], vec![]));
-}
-
-#[test]
-fn a_decommission_waits_for_the_upgrade_of_an_older_broker() {
-    let mut f = Fleet::new(&["", ""], &[&[1]], MIB);
-    f.w.hands_over = false;
-    f.manage(Action::Decommission, 1).unwrap();
-    f.w.isr("t", 0, &[1, 2]);
-    f.live(200_000);
-    assert_eq!((f.count_on(1), f.w.led("t", 0).1), (1, vec![1, 2]), "not reverted either");
-    assert!(f.blockers().contains("broker 2 runs a version before 0.5.0"));
 }
 
 #[test]

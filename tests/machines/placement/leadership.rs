@@ -3,7 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use super::world::{World, assigned, dir, numbers};
+use super::{
+    reports::upto,
+    world::{World, assigned, dir, numbers},
+};
 use vltava_app::base::{ErrorCode, NodeId};
 use vltava_app::pb::controller as pb;
 
@@ -127,7 +130,9 @@ fn an_unclean_restart_ends_eligibility() {
     w.start(1);
     assert_eq!(w.led("t", 0), (-1, vec![], vec![2]), "1 may have lost what it held");
     w.start(2);
-    assert_eq!(w.led("t", 0), (2, vec![2], vec![]), "the last leader, as the last resort");
+    w.report_log(1, upto(9));
+    w.report_log(2, upto(9));
+    assert_eq!(w.led("t", 0), (2, vec![2], vec![]), "the last leader, of two equal logs");
     assert!(w.is_recovering("t", 0));
     assert_eq!(w.isr("t", 0, &[2]), ErrorCode::None);
     assert!(!w.is_recovering("t", 0), "the leader says that it is done");
@@ -184,10 +189,10 @@ fn operators_elect_preferred_leaders() {
     let unneeded =
         told(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition.");
     let unknown = told(ErrorCode::UnknownTopicOrPartition, "No such partition as t-7");
-    assert_eq!(
-        w.elect(0, Some(("t", &[0, 1, 2, 7]))),
-        [(0, NONE), (1, unneeded), (2, unavailable.clone()), (7, unknown)]
-    );
+    let results = w.elect(0, Some(("t", &[0, 1, 2, 7])));
+    assert_eq!((results[0].0, results[0].1.0), (0, ErrorCode::RequestTimedOut));
+    assert_eq!(results[1..], [(1, unneeded), (2, unavailable.clone()), (7, unknown)]);
+    w.live(1, &[1, 2]);
     assert_eq!(w.led("t", 0), (1, vec![2, 1], vec![]));
     let unknown = told(ErrorCode::UnknownTopicOrPartition, "No such topic as x");
     assert_eq!(w.elect(0, Some(("x", &[0]))), [(0, unknown)]);
@@ -224,6 +229,8 @@ fn preferred_leaders_return_by_themselves() {
     assert_eq!(w.isr("t", 0, &[2, 1]), ErrorCode::None);
     assert_eq!(w.led("t", 0).0, 2);
     w.live(300_000, &[1, 2]);
+    // The leader learns of the election with its next heartbeat.
+    w.live(1, &[1, 2]);
     assert_eq!(w.led("t", 0).0, 1);
 }
 

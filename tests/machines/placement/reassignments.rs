@@ -21,6 +21,18 @@ fn world() -> World {
     w
 }
 
+fn cancel_and_read_back(w: &mut World) {
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
+}
+
+/// Cancels without a read-back.
+fn abort(w: &mut World) {
+    let action = pb::manage::Action::AbortMove.into();
+    let abort = pb::Manage { action, name: "t".to_owned(), node: 0, ..Default::default() };
+    assert_eq!(w.submit(SubmitCommand::Manage(abort)).error, 0);
+}
+
 #[test]
 fn a_partition_moves_when_its_new_replicas_are_safe_copies() {
     let mut w = world();
@@ -44,7 +56,8 @@ fn only_another_order_takes_effect_at_once() {
     assert_eq!(w.reassign("t", 0, Some(&[3, 2, 1])), NONE);
     assert_eq!(lies(&w), (vec![3, 2, 1], vec![], vec![]));
     assert_eq!(w.led("t", 0).0, 1, "leadership follows with the next preferred election");
-    assert_eq!(w.elect(0, Some(("t", &[0]))), [(0, NONE)]);
+    w.elect(0, Some(("t", &[0])));
+    w.live(1, &[1]);
     assert_eq!(w.led("t", 0).0, 3);
     assert_eq!(w.reassign("t", 0, Some(&[3, 2, 1])), NONE, "nothing to do is no error");
 }
@@ -69,7 +82,7 @@ fn a_move_is_taken_back() {
     assert_eq!(w.reassign("t", 0, None), idle);
     assert_eq!(w.reassign("t", 0, Some(&[4, 2, 3])), NONE);
     assert_eq!(w.isr("t", 0, &[1, 2, 3]), ErrorCode::None);
-    assert_eq!(w.reassign("t", 0, None), NONE);
+    cancel_and_read_back(&mut w);
     assert_eq!(lies(&w), (vec![2, 3, 1], vec![], vec![]));
     assert_eq!(w.led("t", 0), (1, vec![1, 2, 3], vec![]));
     assert_eq!(w.reassign("t", 0, None), idle);
@@ -90,7 +103,7 @@ fn a_move_that_only_new_replicas_survive_is_taken_back_uncleanly_or_not_at_all()
     assert_eq!(w.reassign("t", 0, None), refused);
     w.start(1);
     w.set("t", "unclean.leader.election.enable", "true");
-    assert_eq!(w.reassign("t", 0, None), NONE);
+    abort(&mut w);
     assert_eq!(lies(&w), (vec![1], vec![], vec![]));
     assert_eq!(w.led("t", 0), (1, vec![1], vec![]));
 }
@@ -154,14 +167,14 @@ fn a_move_that_ends_with_only_the_new_replica_in_sync_is_a_clean_election() {
 }
 
 #[test]
-fn a_cancellation_that_removes_the_whole_isr_is_an_unclean_election() {
+fn an_abort_that_removes_the_whole_isr_is_an_unclean_election() {
     let mut w = World::with(true, &[1, 2, 3, 4]);
     w.create_keys("t", &[&[1, 2]], &[("unclean.leader.election.enable", "true")]);
     assert_eq!(w.reassign("t", 0, Some(&[3, 4])), NONE);
     assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
     w.kill(1);
     w.restart_clean(1);
-    assert_eq!(w.reassign("t", 0, None), NONE);
+    abort(&mut w);
     let p = w.partition("t", 0);
     assert_eq!((w.led("t", 0).0, p.unclean_epoch()), (1, Some(p.leader_epoch)));
 }
@@ -182,15 +195,13 @@ fn a_cancellation_leaves_acknowledged_records_on_min_insync_replicas() {
     }
 
     assert_eq!(w.isr("t", 0, &[1, 2, 4]), ErrorCode::None);
-    assert_eq!(w.reassign("t", 0, None), NONE);
+    cancel_and_read_back(&mut w);
     assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
 }
 
 /// Broker 4 is in the ISR of a move to `[1, 4, 5]`, which has been cancelled twice.
 fn reverting() -> World {
     let mut w = world();
-    w.confirms_reverts = true;
-    w.beat(1);
     w.set("t", "min.insync.replicas", "2");
     w.reassign("t", 0, Some(&[1, 4, 5]));
     w.isr("t", 0, &[1, 2, 4]);
@@ -218,9 +229,7 @@ fn a_new_replica_that_is_needed_after_the_cancellation_goes_only_by_an_override(
     w.isr("t", 0, &[1, 4]);
     assert_eq!(w.confirm("t", 0), ErrorCode::IneligibleReplica);
 
-    let action = pb::manage::Action::AbortMove.into();
-    let abort = pb::Manage { action, name: "t".to_owned(), node: 0, ..Default::default() };
-    assert_eq!(w.submit(SubmitCommand::Manage(abort)).error, 0);
+    abort(&mut w);
     assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
 }
 
@@ -229,9 +238,6 @@ fn moving_with_unclean_elections(min_isr: &str) -> World {
     let mut w = World::with(true, &[1, 2, 3, 4]);
     let keys = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", min_isr)];
     w.create_keys("t", &[&[1, 2]], &keys);
-    w.confirms_reverts = true;
-    w.beat(1);
-    w.beat(3);
     assert_eq!(w.reassign("t", 0, Some(&[3, 4])), NONE);
     assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
     w
@@ -273,8 +279,6 @@ fn an_unclean_election_prefers_an_original_replica_to_a_cancelled_one() {
 fn moving_below_its_minimum() -> World {
     let mut w = World::with(true, &[1, 2, 3]);
     w.create_keys("t", &[&[1, 2]], &[("min.insync.replicas", "3")]);
-    w.confirms_reverts = true;
-    w.beat(1);
     w.reassign("t", 0, Some(&[1, 3]));
     assert_eq!(w.isr("t", 0, &[1, 2, 3]), ErrorCode::None);
     w

@@ -16,7 +16,7 @@ fn log(epochs: &[(i32, i64)], end: i64) -> pb::LogPosition {
     }
 }
 
-fn upto(end: i64) -> pb::LogPosition {
+pub(super) fn upto(end: i64) -> pb::LogPosition {
     log(&[(0, 0)], end)
 }
 
@@ -25,7 +25,7 @@ impl World {
         Bytes::copy_from_slice(&self.topic_id("t").0)
     }
 
-    fn report_log(&mut self, broker: i32, log: pb::LogPosition) {
+    pub(super) fn report_log(&mut self, broker: i32, log: pb::LogPosition) {
         let (topic_id, leader_epoch) = (self.id_bytes(), self.partition("t", 0).leader_epoch);
         let logs = vec![pb::LogPosition { topic_id, leader_epoch, ..log }];
         self.report(broker, pb::ReplicaReport { logs, ..Default::default() });
@@ -161,7 +161,7 @@ fn a_new_controller_waits_for_the_reports_again() {
 }
 
 #[test]
-fn a_sole_replica_and_running_older_brokers_are_not_waited_for() {
+fn a_sole_replica_waits_for_no_report() {
     let mut w = World::with(true, &[1, 2]);
     w.create("t", &[&[1, 2]]);
     w.create("alone", &[&[1]]);
@@ -172,6 +172,7 @@ fn a_sole_replica_and_running_older_brokers_are_not_waited_for() {
     w.report_log(1, upto(9));
     assert_eq!((w.led("alone", 0).0, w.leader()), (1, -1));
     w.start(2);
+    w.report_log(2, upto(9));
     assert_eq!(w.leader(), 1);
 }
 
@@ -201,6 +202,7 @@ fn an_unfit_replica_leaves_and_returns_only_when_fit() {
     w.report(1, pb::ReplicaReport::default());
     assert_eq!(w.isr("t", 0, &[2, 3, 1]), ErrorCode::None);
     w.elect(0, None);
+    w.live(1, &[1, 2, 3]);
     assert_eq!(w.leader(), 1);
 }
 

@@ -11,7 +11,7 @@ use vltava_app::{
     pb::controller as pb,
 };
 
-use super::world::{World, assigned};
+use super::world::{World, assigned, numbers};
 
 fn attempt(request: u8) -> Attempt {
     Attempt { request_id: Uuid([request; 16]), partial: None }
@@ -62,9 +62,8 @@ fn a_retry_gets_the_first_reply_whatever_came_in_between() {
 }
 
 #[test]
-fn a_retry_continues_a_cancellation_that_waited_for_a_handover() {
+fn a_retry_of_a_cancellation_that_waited_leaves_the_next_reassignment_alone() {
     let mut w = World::with(true, &[1, 2, 3]);
-    w.hands_over = true;
     w.create("t", &[&[1]]);
     w.reassign("t", 0, Some(&[2, 3]));
     w.isr("t", 0, &[1, 2]);
@@ -77,13 +76,17 @@ fn a_retry_continues_a_cancellation_that_waited_for_a_handover() {
     });
 
     let waiting = w.submit_once(attempt(1), cancel.clone());
-    w.live(1, &[1, 2, 3]);
-    assert_eq!(w.submit_once(attempt(1), cancel.clone()).reply, waiting.reply);
-
-    let done = w.submit_once(Attempt { partial: Some(waiting), ..attempt(1) }, cancel.clone());
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!(w.led("t", 0), (1, vec![1], vec![]));
+
+    w.reassign("t", 0, Some(&[3]));
     w.activate_from_snapshot();
-    assert_eq!(w.submit_once(attempt(1), cancel).reply, done.reply);
+    assert_eq!(w.submit_once(attempt(1), cancel.clone()).reply, waiting.reply);
+    assert_eq!(numbers(w.partition("t", 0).removing()), [1]);
+
+    // Only the first attempt itself continues.
+    w.submit_once(Attempt { partial: Some(waiting), ..attempt(1) }, cancel);
+    assert_eq!(numbers(w.partition("t", 0).removing()), [3]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use vltava_app::controller::{
 use vltava_app::metadata::configs::Properties;
 use vltava_app::metadata::{
     ConfigResource, Image, LeaderRecoveryState, Loader, PartitionRegistration, Position, Record,
-    ResourceType, loader::image_of,
+    ResourceType, loader::image_of, reverts::is_reverting,
 };
 use vltava_app::pb::controller as pb;
 
@@ -61,13 +61,11 @@ pub(crate) struct World {
     policy: Policy,
     /// Records of each entry that was committed.
     pub(crate) entries: Vec<usize>,
-    /// Whether the brokers run a version that hands over.
-    pub(crate) hands_over: bool,
-    /// Whether brokers can end a cancelled reassignment, as those after 0.5.0 do.
-    pub(crate) confirms_reverts: bool,
+    /// Whether the leaders of `t` read back at once when a move is reverted, while time passes.
+    pub(crate) reads_back: bool,
     /// The life of each broker.
     lives: BTreeMap<i32, i32>,
-    /// Each broker's replica report and its version. Brokers without one run an older release.
+    /// Each broker's replica report and its version. Without one, the report is empty.
     reports: BTreeMap<i32, (u64, pb::ReplicaReport)>,
 }
 
@@ -130,8 +128,7 @@ impl World {
             elr,
             policy: Policy::default(),
             entries: Vec::new(),
-            hands_over: false,
-            confirms_reverts: false,
+            reads_back: false,
             lives: BTreeMap::new(),
             reports: BTreeMap::new(),
         };
@@ -252,6 +249,18 @@ impl World {
             while self.deadline_ms().is_some_and(|at| at <= self.now_ms) {
                 self.tick();
             }
+            if self.reads_back {
+                self.confirm_reverts();
+            }
+        }
+    }
+
+    fn confirm_reverts(&mut self) {
+        let Some(topic) = self.image().topics().by_name("t") else { return };
+        let reverting = topic.iter().filter(|(_, p)| is_reverting(p) && p.leader.is_some());
+        let reverting: Vec<_> = reverting.map(|(partition, _)| partition).collect();
+        for partition in reverting {
+            self.confirm("t", partition);
         }
     }
 
@@ -303,14 +312,14 @@ impl World {
     }
 
     pub(crate) fn heartbeat(&self, broker: i32) -> pb::HeartbeatRequest {
+        let empty = (1, pb::ReplicaReport::default());
+        let (report_version, report) = self.reports.get(&broker).cloned().unwrap_or(empty);
         pb::HeartbeatRequest {
             broker_id: broker,
             broker_epoch: self.epoch_of(broker),
             metadata_offset: self.image().position.offset,
-            report_version: self.reports.get(&broker).map_or(0, |(version, _)| *version),
-            report: self.reports.get(&broker).map(|(_, report)| report.clone()),
-            hands_over: self.hands_over,
-            confirms_reverts: self.confirms_reverts,
+            report_version,
+            report: Some(report),
             ..pb::HeartbeatRequest::default()
         }
     }

@@ -11,7 +11,6 @@ use crate::{
     base::{Mono, NodeId, Uuid},
     controller::{
         index::PartitionKey,
-        required_copies,
         turn::{Turn, uuid_of},
     },
     metadata::{PartitionRegistration, reverts::is_reverting},
@@ -171,13 +170,6 @@ impl Turn<'_> {
         balancer.next_plan = self.now.mono;
     }
 
-    /// A broker that must confirm the end of the reassignment of `p`, and is too old for that.
-    pub(super) fn cannot_confirm(&self, p: &PartitionRegistration) -> Option<NodeId> {
-        let required = required_copies(&p.replicas, p.adding(), p.removing());
-        let mut involved = required.into_iter().chain(p.leader);
-        involved.find(|broker| !p.removing().is_empty() && self.is_older(*broker))
-    }
-
     /// The started moves that do not advance.
     pub(super) fn move_blockers(&self) -> Vec<Blocker> {
         let pause_ms = i64::try_from(FETCH_BYTES * 1000 / self.throttle().max(1)).unwrap_or(0);
@@ -190,12 +182,6 @@ impl Turn<'_> {
             });
             let text = if m.directory.is_none() && self.has_corrupt_leader(*key, p) {
                 self.hold_text(*key, Hold::Corrupt)
-            } else if let Some(broker) = self.cannot_confirm(p) {
-                format!(
-                    "the move of {} cannot complete: broker {broker} runs a version before 0.5.0, \
-                     which cannot confirm that a copy is safe. Upgrade it",
-                    name()
-                )
             } else if let Some(broker) = self.awaited_replicas(*key).first() {
                 format!(
                     "the move of {} would leave fewer than min.insync.replicas replicas in sync, \

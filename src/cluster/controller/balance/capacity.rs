@@ -132,7 +132,7 @@ impl Capacity {
     }
 }
 
-/// An older broker does not name its file systems: equal numbers are then taken for one.
+/// Where a broker cannot identify its file systems, equal numbers are taken for one.
 fn is_shared(a: &pb::DirUsage, b: &pb::DirUsage) -> bool {
     a.file_system == b.file_system
         && (a.file_system != 0 || (a.total_bytes, a.free_bytes) == (b.total_bytes, b.free_bytes))

@@ -93,11 +93,8 @@ impl Turn<'_> {
                 let states = self.broker_states();
                 let checked = self.check_removal(node, &states, allow_fewer_racks);
                 checked.map_err(|why| rejected(node, &why))?;
-                // Without the reports the checks have passed unseen. Older brokers send none, and
-                // the write below names them.
-                if self.management_unsupported().is_none() {
-                    self.require_reports(&states)?;
-                }
+                // Without the reports the checks have passed unseen.
+                self.require_reports(&states)?;
             }
         }
         let state = Decommission { throttle, is_done: false, log_dirs: Vec::new() };

@@ -145,9 +145,7 @@ impl Turn<'_> {
                 *progress = (copied, now);
             }
             let read_back_ms = if is_local(&m) { copied / READ_BACK_BYTES_PER_MS } else { 0 };
-            // Another copy would wait for the same upgrade.
             let is_stalled = progress.1.after_ms(STALL_MS + read_back_ms.cast_signed()) <= now
-                && self.cannot_confirm(&p).is_none()
                 && !is_read_back(&p);
             let leaves =
                 |id: &NodeId| matches!(state_of(states, *id), State::Leaving | State::Dead);
@@ -220,10 +218,7 @@ impl Turn<'_> {
         let up = states.iter().filter(|(_, state)| *state == State::Up);
         let mut up = up.filter_map(|(id, _)| self.image().brokers().get(*id));
         let id = up.find(|b| !self.balancer.usage.has_report(b.id, b.epoch))?.id;
-        Some(format!(
-            "broker {id} has not reported the sizes of its replicas: it has just started, or runs \
-             an older version"
-        ))
+        Some(format!("broker {id} has not reported the sizes of its replicas: it has just started"))
     }
 
     /// The tools send a request again that is rejected here.

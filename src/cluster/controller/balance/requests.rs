@@ -16,7 +16,7 @@ use crate::{
         index::PartitionKey,
         turn::{Turn, uuid_of},
     },
-    metadata::{PartitionRegistration, features::RELEASE_PREFIX, management::ManagementRecord},
+    metadata::{PartitionRegistration, management::ManagementRecord},
     pb::controller::{self as pb, manage::Action},
 };
 
@@ -137,13 +137,8 @@ impl Turn<'_> {
         apply(&mut model, self.balancer.queue.iter());
         let blockers = self.blockers().into_iter().map(|blocker| blocker.text).collect();
         let described = self.describe(self.balancer.queue.iter(), model, self.throttle());
-        pb::ManageReply { blockers, verifies_copies: !self.has_older_voter(), ..described }
-    }
-
-    /// Versions before 0.5.0 register no release. Any voter may have been the active controller.
-    fn has_older_voter(&self) -> bool {
-        let mut voters = self.image().brokers().controllers().filter(|c| self.voters.has(c.id));
-        voters.any(|c| !c.features.keys().any(|name| name.starts_with(RELEASE_PREFIX)))
+        // Without the flag, the tool of 0.6.0 warns that the copies may be incomplete.
+        pb::ManageReply { blockers, verifies_copies: true, ..described }
     }
 
     /// The started moves and the `steps` after them, which lead to `after`.

@@ -92,11 +92,10 @@ impl Usage {
     /// Whether the broker has reported files of a deleted topic's partition.
     pub(super) fn keeps(&self, broker: NodeId, (id, partition): PartitionKey) -> bool {
         let mut topics = self.dirs(broker).into_iter().flatten().flat_map(|dir| &dir.deleted);
-        // Older brokers name no partitions.
         topics.any(|t| {
             uuid_of(&t.topic_id) == id
                 && t.bytes > 0
-                && (t.partitions.is_empty() || t.partitions.binary_search(&partition).is_ok())
+                && t.partitions.binary_search(&partition).is_ok()
         })
     }
 

@@ -78,7 +78,7 @@ impl Turn<'_> {
         self.cordon(broker, r.cordoned_log_dirs.as_ref());
         pb::HeartbeatReply {
             is_caught_up: caught_up,
-            wanted_leaders: self.wanted_leaders(broker, r),
+            wanted_leaders: self.wanted_leaders(broker),
             report_version: self.report_version(broker.id),
             // An empty lease. The driver grants the others.
             lease: (!may_lease).then(pb::LeaderLease::default),

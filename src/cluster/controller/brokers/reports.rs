@@ -53,11 +53,6 @@ pub(in crate::controller) struct Report {
 }
 
 impl Report {
-    /// Whether the broker runs a version that never reports.
-    pub(in crate::controller) const fn is_unsupported(&self) -> bool {
-        self.version == 0
-    }
-
     fn dir_fitness(&self, dir: Uuid) -> Fitness {
         self.dirs.get(&dir).copied().unwrap_or(Fitness::Fit)
     }
@@ -142,7 +137,7 @@ impl Turn<'_> {
     /// Stores the report of a heartbeat, and revisits the partitions for which it has news.
     pub(super) fn apply_report(&mut self, broker: &BrokerRegistration, r: &pb::HeartbeatRequest) {
         let known = self.report_of(broker.id).is_some_and(|held| held.version >= r.report_version);
-        if known || (r.report.is_none() && r.report_version > 0) {
+        if known || r.report.is_none() {
             return;
         }
         let old = self.reports.by_broker.remove(&broker.id);
@@ -152,10 +147,6 @@ impl Turn<'_> {
             new.corrupt.symmetric_difference(&old.corrupt).copied().collect();
         if new.dirs != old.dirs {
             changed.extend(self.in_isr_of(broker.id));
-        }
-        if new.is_unsupported() {
-            // Recoveries may have been waiting for this broker.
-            changed.extend(self.index.leaderless());
         }
         let mut disputes = Vec::new();
         for (key, log) in &new.logs {

@@ -204,6 +204,7 @@ impl Life {
             report_version: wishes.report_version,
             report: (wishes.report_version != self.confirmed_report).then(|| wishes.report.clone()),
             witness: wishes.witness.clone(),
+            // Controllers of 0.6.0 read both.
             hands_over: true,
             confirms_reverts: true,
         }
@@ -256,7 +257,7 @@ impl Life {
     }
 
     fn renew_lease(&self, reply: &pb::HeartbeatReply) {
-        // Kafka's controllers and our older ones grant none, but wait for more than two heartbeats.
+        // Kafka's controllers grant none, but wait for more than two heartbeats.
         let (length, metadata_offset) = reply.lease.map_or_else(
             || (self.pause() * 2, -1),
             |lease| (Duration::from_millis(lease.duration_ms.into()), lease.metadata_offset),

@@ -9,8 +9,6 @@
 //! Invariants:
 //! - A proposal ends only with its partition epoch. Even a rejected one raises that epoch: the
 //!   leader resumes acknowledging then, and a delayed duplicate must not be accepted afterwards.
-//! - A leader of an older version cannot hand over. It loses an election at once, as it always did,
-//!   which deletes nothing. Its reassignments wait for its upgrade.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -87,10 +85,6 @@ struct Wanted {
 #[derive(Debug, Default)]
 struct OfLeader {
     broker_epoch: i64,
-    /// Its heartbeats say that it cannot hand over.
-    is_older: bool,
-    /// Its heartbeats say that it cannot end a cancelled reassignment.
-    ignores_reverts: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
     /// The keys of `wanted` that were never sent.
     unsent: BTreeSet<PartitionKey>,
@@ -141,21 +135,6 @@ pub(super) fn awaits(successor: NodeId) -> Refusal {
 }
 
 impl Turn<'_> {
-    /// Whether the broker is known to run a version that neither hands over nor syncs on request.
-    pub(in crate::controller) fn is_older(&self, broker: NodeId) -> bool {
-        self.handovers_of(broker).is_some_and(|own| own.is_older)
-    }
-
-    /// Whether the leader of `p` is known to be too old to end a cancelled reassignment.
-    pub(super) fn leader_ignores_reverts(&self, p: &PartitionRegistration) -> bool {
-        p.leader.and_then(|leader| self.handovers_of(leader)).is_some_and(|own| own.ignores_reverts)
-    }
-
-    fn handovers_of(&self, broker: NodeId) -> Option<&OfLeader> {
-        let epoch = self.image().brokers().get(broker)?.epoch;
-        self.handovers.by_leader.get(&broker).filter(|own| own.broker_epoch == epoch)
-    }
-
     /// Whether a running broker has yet to hand over a partition.
     pub(in crate::controller) fn awaits_handovers(&self) -> bool {
         let mut all = self.handovers.by_leader.iter();
@@ -175,7 +154,7 @@ impl Turn<'_> {
 
         let works = self.may_lead(p, leader, Effect::default())
             && self.fitness(key, p, leader) <= self.fitness(key, p, successor);
-        if !works || self.is_older(leader) {
+        if !works {
             return None;
         }
 
@@ -193,16 +172,9 @@ impl Turn<'_> {
     pub(in crate::controller) fn wanted_leaders(
         &mut self,
         broker: &BrokerRegistration,
-        heartbeat: &pb::HeartbeatRequest,
     ) -> Vec<pb::WantedLeader> {
         let now = self.now.mono;
         let own = self.handovers.of(broker);
-        own.is_older = !heartbeat.hands_over;
-        own.ignores_reverts = !heartbeat.confirms_reverts;
-        if own.is_older {
-            // They were wanted before its first heartbeat to this controller.
-            own.wanted.clear();
-        }
 
         let mut all = Vec::new();
         while all.len() < SLICE

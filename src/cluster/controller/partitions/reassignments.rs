@@ -63,6 +63,11 @@ fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|n| n.0).collect()
 }
 
+/// Whether a cancellation in `p` waits for a read-back.
+fn reads_back(p: &PartitionRegistration) -> bool {
+    !p.adding().is_empty() && !mutant(Mutant::RevertWithoutReadBack)
+}
+
 impl Turn<'_> {
     pub(in crate::controller) fn alter_partition_reassignments(
         &mut self,
@@ -151,13 +156,6 @@ impl Turn<'_> {
         if let Some(change) = change {
             self.draft.push(Record::PartitionChange(change));
         }
-    }
-
-    /// Whether a cancellation in `p` waits for a read-back. An older leader would never end it.
-    fn reads_back(&self, p: &PartitionRegistration) -> bool {
-        !p.adding().is_empty()
-            && !self.leader_ignores_reverts(p)
-            && !mutant(Mutant::RevertWithoutReadBack)
     }
 
     /// The change that cancels the reassignment of `p`, but keeps its new replicas for now. Of
@@ -272,14 +270,14 @@ impl Turn<'_> {
         number: PartitionId,
         p: &PartitionRegistration,
     ) -> Result<Option<PartitionChange>, Refusal> {
-        if is_reverting(p) && self.reads_back(p) {
+        if is_reverting(p) && reads_back(p) {
             return Ok(None);
         }
 
         let change = self.take_back(topic, number, p)?;
         let needed = self.needed_copies(topic, p);
         if needed.is_empty() || self.unclean_election(&topic.name) {
-            return Ok(match self.reads_back(p) {
+            return Ok(match reads_back(p) {
                 true => Some(self.begin_revert(topic, number, p, &needed)),
                 false => change,
             });
@@ -309,7 +307,7 @@ impl Turn<'_> {
             return false;
         };
 
-        if is_reverting(p) && self.reads_back(p) {
+        if is_reverting(p) && reads_back(p) {
             return true;
         }
 
@@ -322,7 +320,7 @@ impl Turn<'_> {
             return false;
         }
 
-        let change = match self.reads_back(p) {
+        let change = match reads_back(p) {
             true => Some(self.begin_revert(topic, number, p, &[])),
             false => self.take_back(topic, number, p).ok().flatten(),
         };

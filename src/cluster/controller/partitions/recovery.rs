@@ -15,11 +15,7 @@ use std::cmp::Reverse;
 use super::{Advice, Election, Recovery, Rules, elections::Effect};
 use crate::{
     base::{LeaderEpoch, Mutant, NodeId, Offset, mutant},
-    controller::{
-        brokers::reports::{Fitness, Report},
-        index::PartitionKey,
-        turn::Turn,
-    },
+    controller::{brokers::reports::Fitness, index::PartitionKey, turn::Turn},
     metadata::{PartitionRegistration, Record, record::PartitionChange},
     pb::controller::LogPosition,
 };
@@ -134,10 +130,6 @@ impl Turn<'_> {
         self.settings.session_timeout_ms.min(WAIT_MS_MAX)
     }
 
-    fn never_reports(&self, broker: NodeId) -> bool {
-        self.report_of(broker).is_some_and(Report::is_unsupported)
-    }
-
     fn recovery(
         &self,
         key: PartitionKey,
@@ -149,8 +141,7 @@ impl Turn<'_> {
             return Recovery::Wait;
         }
         let last = p.last_known_elr().first().copied().filter(|n| p.has_replica(*n));
-        let incomparable = p.replicas.len() == 1 || last.is_some_and(|n| self.never_reports(n));
-        if incomparable || mutant(Mutant::ShortReplicaElected) {
+        if p.replicas.len() == 1 || mutant(Mutant::ShortReplicaElected) {
             return Recovery::LastLeader;
         }
         // A log does not change while the partition has no leader, unless its broker restarts.
@@ -172,9 +163,7 @@ impl Turn<'_> {
             let unheard = last_log.is_none() && last.is_some_and(|n| self.may_lead(p, n, effect));
             return if unheard { Recovery::LastLeader } else { Recovery::Elect(winner) };
         }
-        // An older broker that is down may come back upgraded.
-        let is_older = |n| self.never_reports(n) && self.may_lead(p, n, effect);
-        let all_reported = p.replicas.iter().all(|n| log_of(*n).is_some() || is_older(*n));
+        let all_reported = p.replicas.iter().all(|n| log_of(*n).is_some());
         if ranks.iter().any(|(_, rank)| *rank > best) {
             return Recovery::Wait;
         }
@@ -204,8 +193,7 @@ impl Turn<'_> {
         follower: NodeId,
     ) {
         let Some(p) = self.image().topics().partition(key.0, key.1) else { return };
-        // A leader that cannot report its log would be elected again.
-        let Some(leader) = p.leader.filter(|l| !self.never_reports(*l)) else { return };
+        let Some(leader) = p.leader else { return };
         if p.leader_epoch != leader_epoch || !p.has_replica(follower) {
             return;
         }

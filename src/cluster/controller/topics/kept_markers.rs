@@ -44,7 +44,7 @@ impl Turn<'_> {
             let (topic_id, deleted_ms) = (topic.id, topic.deleted_ms);
             let former = FormerName { topic_id, name: Arc::clone(&topic.name), deleted_ms };
             let records = vec![ManagementRecord::FormerName(former).into()];
-            // With nodes of 0.3.0 the restore works as it did there.
+            // A stale registration of a node that is gone must not block the restore.
             _ = self.write_gated(RECORDS_VERSION_KEPT_MARKERS, "Renamed topics", records);
         }
     }

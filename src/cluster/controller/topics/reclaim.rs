@@ -53,8 +53,6 @@ impl Turn<'_> {
                         let known = topics.entry(id).or_insert(new);
                         known.bytes = known.bytes.saturating_add(topic.bytes);
                     }
-                    // An older broker does not report how much it is freeing.
-                    None if dir.held.is_none() => return Vec::new(),
                     None => space.usable = space.usable.saturating_add(topic.bytes),
                 }
             }
