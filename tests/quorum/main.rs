@@ -4,6 +4,7 @@
 mod cluster;
 mod corruption;
 mod lost_logs;
+mod older_nodes;
 #[path = "../nodes/harness/ports.rs"]
 mod ports;
 mod retries;

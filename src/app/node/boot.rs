@@ -11,7 +11,7 @@ use crate::{
     config::{ServerConfig, meta_properties::IdentityError},
     controller::{
         ControllerClient, ControllerDriver, ControllerRegistration, ControllerSettings, Core,
-        Policy, Settings as CoreSettings, TopicDefaults, service_driver,
+        Policy, Settings as CoreSettings, TopicDefaults, await_older_controller, service_driver,
     },
     http::strimzi::Agent,
     log::LogDir,
@@ -26,7 +26,7 @@ use crate::{
         issuers_driver,
         schema::Schema,
         shutdown,
-        signals::Signals,
+        signals::{Signals, controller_failure},
         sockets, watchers, witness_driver,
     },
     os::{OsClock, OsEntropy, OsFs, limits, process},
@@ -220,16 +220,22 @@ pub(crate) fn run_with(
         let (mut node, dirs) =
             threads::spawning_on(threads::control(), Box::pin(begin(&config, &world))).await?;
         let log_dirs = node.log_dirs.clone();
-        let started = tokio::select! {
-            started = join(&config, &world, &mut node, dirs) => Some(started?),
+        let mut incompatible = Box::pin(older_controller(&node, &config));
+        let failure = controller_failure(&node);
+        let interrupted = tokio::select! {
+            biased;
+            why = &mut incompatible => Some(Err(NodeError::Ended(why))),
+            why = failure => Some(Err(NodeError::Ended(why))),
+            started = join(&config, &world, &mut node, dirs) => started.map(|()| None)?,
             // It may wait for a controller that never comes.
-            () = signals.again() => None,
+            () = signals.again() => Some(Ok(())),
         };
-        if started.is_none() {
+        if let Some(ended) = interrupted {
+            drop(incompatible);
             watchers::stopping(&world);
             shutdown::stop(node, &mut signals).await;
             tracing::info!("Shut down before startup completed");
-            return Ok(holding::check_closed(&log_dirs)?);
+            return ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?));
         }
         let registry = registry.and_then(|bound| watchers::serve_registry(bound, &node));
         let took = world.clock.now().mono.since(crate::base::Mono(0));
@@ -250,6 +256,7 @@ pub(crate) fn run_with(
             biased;
             never = applying => never,
             ended = signals.wait(&node) => ended,
+            why = incompatible => Err(NodeError::Ended(why)),
         };
         drop(registry);
         watchers::stopping(&world);
@@ -257,6 +264,22 @@ pub(crate) fn run_with(
         tracing::info!("stopped");
         ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?))
     })
+}
+
+/// Returns why `node` must stop if it has started under a controller that is too old.
+fn older_controller(
+    node: &RunningNode,
+    config: &ServerConfig,
+) -> impl Future<Output = String> + use<> {
+    // In a takeover the controllers are Apache Kafka's.
+    let source = node.source().filter(|_| node.joined.is_none());
+    let client = source.map(|source| ControllerClient::new(source, timeouts(config)));
+    async move {
+        match client {
+            Some(client) => await_older_controller(client).await,
+            None => std::future::pending().await,
+        }
+    }
 }
 
 /// Fewer open files are worth a word.

@@ -43,16 +43,7 @@ impl Signals {
 
     /// Waits for SIGTERM or SIGINT, or for a failure that the node cannot go on with.
     pub(super) async fn wait(&mut self, node: &RunningNode) -> Result<(), NodeError> {
-        let controller = async {
-            match &node.controller {
-                Some(c) => {
-                    let mut failed = c.driver.failed();
-                    let why = failed.wait_for(Option::is_some).await;
-                    why.map_or_else(|_| None, |w| w.clone())
-                }
-                None => std::future::pending().await,
-            }
-        };
+        let controller = controller_failure(node);
         let broker = async {
             match &node.broker {
                 Some(b) => b.ended().await,
@@ -61,11 +52,18 @@ impl Signals {
         };
         tokio::select! {
             () = self.again() => Ok(()),
-            why = controller => {
-                let why = why.unwrap_or_else(|| "its task exited".to_owned());
-                Err(NodeError::Ended(format!("the controller failed: {why}")))
-            }
+            why = controller => Err(NodeError::Ended(why)),
             why = broker => Err(NodeError::Ended(why)),
         }
+    }
+}
+
+/// Waits until the node's controller has failed, and returns why. It does not borrow `node`.
+pub(super) fn controller_failure(node: &RunningNode) -> impl Future<Output = String> + use<> {
+    let failed = node.controller.as_ref().map(|controller| controller.driver.failed());
+    async move {
+        let Some(mut failed) = failed else { return std::future::pending().await };
+        let why = failed.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        format!("the controller failed: {}", why.as_deref().unwrap_or("its task exited"))
     }
 }

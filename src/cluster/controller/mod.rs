@@ -45,6 +45,7 @@ pub use drivers::{
     core_driver::{ControllerDriver, ControllerHandle},
     lifecycle_driver::{BrokerLifecycle, BrokerSettings, BrokerState, wanted_leaders},
     registration_driver::{ControllerRegistration, ControllerSettings},
+    release_driver::await_older_controller,
     service_driver,
 };
 pub use partitions::handover::{copies_left, required_copies};

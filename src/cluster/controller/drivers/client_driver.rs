@@ -19,10 +19,6 @@ use crate::{
     quorum::{Caller, Leadership, MetadataSource, QuorumTimeouts, Voter, channel_to},
 };
 
-/// A leader that removes itself as a voter hands over before it responds. A retry at a successor
-/// of 0.5.0 would fail with VOTER_NOT_FOUND, so its response is awaited for this much longer.
-const HANDOVER_GRACE: Duration = Duration::from_secs(2);
-
 /// Why a command has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -155,17 +151,10 @@ impl ControllerClient {
                 command: Some(command.clone()),
                 request_id: request_id.clone(),
             };
-            let moved = async {
-                let leader = moved_from(asked, &mut leadership).await;
-                if matches!(&command, SubmitCommand::RemoveVoter(voter) if voter.id == asked.0) {
-                    tokio::time::sleep(HANDOVER_GRACE).await;
-                }
-                leader
-            };
             let answer = tokio::select! {
                 answer = tokio::time::timeout_at(deadline, client.submit(request)) => answer,
                 // Who was asked may be frozen or cut off: it answers nobody any longer.
-                leader = moved => {
+                leader = moved_from(asked, &mut leadership) => {
                     "another controller took over".clone_into(&mut last);
                     search.moved(Some(leader.0));
                     continue;

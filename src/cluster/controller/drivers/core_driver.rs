@@ -67,6 +67,8 @@ pub struct ControllerHandle {
     asks: mpsc::Sender<Ask>,
     /// What concerns the life of brokers goes by its own way, past all that is queued.
     signs: mpsc::Sender<Ask>,
+    /// Why the controller must stop.
+    fatal: mpsc::Sender<String>,
     quorum: Arc<Quorum>,
     lines: Arc<Lines>,
     /// `broker.session.timeout.ms`.
@@ -173,6 +175,12 @@ impl ControllerHandle {
         put(&self.signs, Command::Disconnected { broker, epoch }, None).await;
     }
 
+    /// Ends the controller, and with it the node.
+    pub(super) fn fail(&self, why: String) {
+        // The first reason is enough.
+        _ = self.fatal.try_send(why);
+    }
+
     pub(super) fn lines(&self) -> &Lines {
         &self.lines
     }
@@ -233,12 +241,14 @@ impl ControllerDriver {
     ) -> (Self, ControllerHandle) {
         let (asks, asked) = mpsc::channel(QUEUED_MAX);
         let (signs, signed) = mpsc::channel(QUEUED_MAX);
+        let (fatal, fatal_reasons) = mpsc::channel(1);
         let (stop, stopping) = watch::channel(false);
         let (failure, failed) = watch::channel(None);
         let Subscription { image, updates } = quorum.subscribe();
         let lines = Arc::default();
         let session = Duration::from_millis(core.session_timeout_ms().try_into().unwrap_or(0));
-        let handle = ControllerHandle { asks, signs, quorum: Arc::clone(&quorum), lines, session };
+        let handle =
+            ControllerHandle { asks, signs, fatal, quorum: Arc::clone(&quorum), lines, session };
         let leadership = quorum.leadership();
         let run = Run {
             core,
@@ -251,6 +261,7 @@ impl ControllerDriver {
             leadership,
             asked,
             signed,
+            fatal_reasons,
             failure,
             removal: None,
         };
@@ -258,7 +269,7 @@ impl ControllerDriver {
         (Self { stop, task, failed }, handle)
     }
 
-    /// Becomes `Some` when the quorum member under the controller has failed for good: the node
+    /// Becomes `Some` when the controller or its quorum member has failed for good: the node
     /// cannot be a controller any longer.
     #[must_use]
     pub fn failed(&self) -> watch::Receiver<Option<String>> {
@@ -286,6 +297,7 @@ enum Woken {
     Stop,
     /// The quorum member is no more.
     Ended,
+    Fatal(String),
     Leadership,
     Update(Update),
     Ask(Box<Ask>),
@@ -303,6 +315,7 @@ struct Run {
     leadership: watch::Receiver<Leadership>,
     asked: mpsc::Receiver<Ask>,
     signed: mpsc::Receiver<Ask>,
+    fatal_reasons: mpsc::Receiver<String>,
     failure: watch::Sender<Option<String>>,
     /// The removal of a decommissioned voter.
     removal: Option<JoinHandle<()>>,
@@ -320,6 +333,10 @@ impl Run {
                 Woken::Stop => return,
                 Woken::Ended => {
                     let why = "the metadata quorum member has stopped".to_owned();
+                    self.failure.send_replace(Some(why));
+                    return;
+                }
+                Woken::Fatal(why) => {
                     self.failure.send_replace(Some(why));
                     return;
                 }
@@ -349,6 +366,7 @@ impl Run {
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => Woken::Stop,
+            Some(why) = self.fatal_reasons.recv() => Woken::Fatal(why),
             changed = self.leadership.changed() => match changed {
                 Ok(()) => Woken::Leadership,
                 Err(_) => Woken::Ended,

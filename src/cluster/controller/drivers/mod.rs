@@ -5,7 +5,7 @@
 //! `quorum_driver` answers what concerns the quorum, and `handover_driver` waits for leaders to hand
 //! over. On other nodes `client_driver` finds the active controller, and `lifecycle_driver`,
 //! `heartbeat_driver` and `registration_driver` keep the node known to it; `carrier_driver` is the way
-//! to controllers that are not ours.
+//! to controllers that are not ours. `release_driver` keeps this release apart from those before 0.6.0.
 
 pub(super) mod carrier_driver;
 pub(super) mod client_driver;
@@ -16,5 +16,6 @@ pub(super) mod lifecycle_driver;
 mod lines_driver;
 mod quorum_driver;
 pub(super) mod registration_driver;
+pub(super) mod release_driver;
 pub mod service_driver;
 mod stall_detector_driver;

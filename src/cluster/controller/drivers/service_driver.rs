@@ -7,7 +7,7 @@ use std::pin::Pin;
 use futures::Stream;
 use tonic::{Request, Response, Status, Streaming, service::Routes};
 
-use super::{core_driver::ControllerHandle, lines_driver};
+use super::{core_driver::ControllerHandle, lines_driver, release_driver};
 use crate::{
     base::{ErrorCode, NodeId, Uuid, limits::COMMAND_BYTES_MAX},
     pb::controller::{self as pb, controller_server},
@@ -31,8 +31,7 @@ pub async fn respond(
     let command = request.command?;
     Some(match request_id {
         Some(request_id) => controller.submit_once(request_id, command).await,
-        // Brokers up to 0.5.0 send none.
-        None => controller.submit(command).await,
+        None => release_driver::reject_command(controller, command).await,
     })
 }
 
@@ -87,6 +86,11 @@ struct Line {
 impl Line {
     async fn next(&mut self) -> Option<pb::HeartbeatReply> {
         let request = self.heartbeats.message().await.ok().flatten()?;
+        // Every release since 0.6.0 sets it.
+        if !request.confirms_reverts {
+            return release_driver::reject_heartbeat(&self.controller, &request);
+        }
+
         let (broker, epoch) = (NodeId(request.broker_id), request.broker_epoch);
         let reply = self.controller.heartbeat(request).await;
         if reply.error == i32::from(ErrorCode::None.code()) {

@@ -59,6 +59,8 @@ pub(crate) const CLUSTER_ID: &str = "vltava-cluster-id";
 pub(crate) const NODE_ID: &str = "vltava-node-id";
 pub(crate) const DIRECTORY_ID: &str = "vltava-directory-id";
 pub(crate) const HISTORY: &str = "vltava-history";
+/// Releases up to 0.6.0 do not send it.
+pub(crate) const RELEASE: &str = "vltava-release";
 pub(crate) const TO_NODE_ID: &str = "vltava-to-node-id";
 pub(crate) const TO_DIRECTORY_ID: &str = "vltava-to-directory-id";
 /// What the message of a refusal begins with if the cluster ids differ.
@@ -185,6 +187,7 @@ impl Caller {
 
     fn name(&self, meta: &mut MetadataMap) {
         meta.insert(CLUSTER_ID, self.cluster_id.clone());
+        meta.insert(RELEASE, MetadataValue::from_static(env!("CARGO_PKG_VERSION")));
         meta.insert(NODE_ID, MetadataValue::from(self.node_id.0));
         if let Ok(id) = self.directory_id.to_string().parse() {
             meta.insert(DIRECTORY_ID, id);

@@ -12,11 +12,14 @@ use tonic::{Status, metadata::MetadataMap};
 
 use super::network::{
     CLUSTER_ID, DIRECTORY_ID, HISTORY, INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID,
-    INCONSISTENT_HISTORY, NODE_ID, OTHER_NODE, TO_DIRECTORY_ID, TO_NODE_ID,
+    INCONSISTENT_HISTORY, NODE_ID, OTHER_NODE, RELEASE, TO_DIRECTORY_ID, TO_NODE_ID,
 };
 use crate::{
     base::{NodeId, Uuid},
-    metadata::History,
+    metadata::{
+        History, Image,
+        features::{RECORDS_VERSION, RELEASE_PREFIX},
+    },
     quorum::{lineage::Lineage, settings::Voter, types::Voters},
 };
 
@@ -37,7 +40,7 @@ pub(crate) struct Visitor {
     pub(crate) node_id: NodeId,
     /// Id of its metadata log directory; zero if it gave none.
     pub(crate) directory_id: Uuid,
-    /// `None` if it has no metadata yet, or runs an older version.
+    /// `None` if it has no metadata yet.
     history: Option<History>,
 }
 
@@ -190,6 +193,41 @@ impl PeerCheck {
              have the same id, or its disk was replaced",
             visitor.node_id, visitor.directory_id
         )))
+    }
+
+    /// Denies votes to a controller that is older than 0.6.0, so that it does not become active.
+    ///
+    /// Its calls look like those of 0.6.0, so its registration decides. That may be stale after an
+    /// upgrade with all nodes stopped, but then the candidate names its release.
+    ///
+    /// # Errors
+    /// The status to answer with.
+    pub(crate) fn check_candidate(
+        &self,
+        candidate: NodeId,
+        meta: &MetadataMap,
+        image: &Image,
+    ) -> Result<(), Status> {
+        let is_older = image.brokers().controller(candidate).is_some_and(|registration| {
+            let features = &registration.features;
+            // Releases before 0.5.0 register none. Apache Kafka has neither feature.
+            let release = features.keys().find_map(|name| name.strip_prefix(RELEASE_PREFIX));
+            features.contains_key(RECORDS_VERSION) && matches!(release, None | Some("0.5.0"))
+        });
+        if is_older && !meta.contains_key(RELEASE) {
+            return Err(self.reject_older(&format!("Controller {candidate}")));
+        }
+        Ok(())
+    }
+
+    /// Logs that `node` is too old for this cluster, and returns the same text for its log.
+    pub(crate) fn reject_older(&self, node: &str) -> Status {
+        self.refuse(format!(
+            "{node} is rejected: it runs a Vltava release older than 0.6.0, which cannot run beside \
+             the release of controller {}. Upgrade a running cluster through 0.6.0, or upgrade \
+             with all nodes stopped",
+            self.node_id
+        ))
     }
 
     /// The directory that the caller's id is known with by its calls.

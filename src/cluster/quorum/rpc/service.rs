@@ -72,6 +72,11 @@ impl RaftService {
         self.peer_check.admit_controller(meta, voters.membership())
     }
 
+    fn admit_candidate(&self, meta: &MetadataMap) -> Result<(), Status> {
+        let candidate = self.admit(meta)?.node_id;
+        self.peer_check.check_candidate(candidate, meta, &self.publisher.image())
+    }
+
     fn own_vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote
     }
@@ -149,7 +154,7 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteReply>, Status> {
-        self.admit(request.metadata())?;
+        self.admit_candidate(request.metadata())?;
         let request = vote_request(request.into_inner(), self.own_vote())?;
         if !self.standings.votes_for(request.last_log_id) {
             return Ok(self.refusal());
@@ -162,7 +167,7 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteReply>, Status> {
-        self.admit(request.metadata())?;
+        self.admit_candidate(request.metadata())?;
         let request = vote_request(request.into_inner(), self.own_vote())?;
         let has = request.last_log_id;
         if !self.standings.votes_for(has) || self.log.truce.holds() {
