@@ -14,7 +14,7 @@ use crate::{
     net::ConsoleUser,
     security::{
         audit,
-        authorizer::{Asker, Authorizer, groups_of},
+        authorizer::{Asker, Authorizer},
         groups::Groups,
     },
     wire::api::metadata::MetadataResponseTopic,
@@ -63,7 +63,7 @@ impl Viewer {
 
     /// Those of the user's token, if it has any and ACLs apply.
     pub(super) fn groups(&self) -> Option<&Groups> {
-        groups_of(&self.acls.as_ref()?.0, &self.principal)
+        self.acls.as_ref()?.0.groups_of(&self.principal)
     }
 
     /// The same user, for the brokers.

@@ -46,30 +46,25 @@ impl Source {
         &self.credentials
     }
 
-    /// Asks who leads what.
+    /// Asks who leads what, if the source has the cluster id `pinned`.
     ///
     /// # Errors
-    /// One line.
-    pub async fn leaders(&mut self) -> Result<Leaders, String> {
-        leaders(self, None).await.map_err(|e| e.to_string())
-    }
-}
+    /// See [`SourceError`].
+    pub async fn leaders(&mut self, pinned: Option<&str>) -> Result<Leaders, SourceError> {
+        let told = self.remote.view(pinned).await?.metadata();
 
-/// Asks who leads what, if the source has the cluster id `pinned`.
-pub async fn leaders(source: &mut Source, pinned: Option<&str>) -> Result<Leaders, SourceError> {
-    let told = source.remote.view(pinned).await?.metadata();
-
-    let broker = |b: &MetadataResponseBroker| {
-        Some((NodeId(b.node_id), b.host.clone(), u16::try_from(b.port).ok()?))
-    };
-    let mut partitions = BTreeMap::new();
-    for topic in told.topics.iter().filter(|t| !t.is_internal) {
-        for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
-            let leader = (NodeId(p.leader_id), p.leader_epoch);
-            partitions.insert((topic.topic_id, p.partition_index), leader);
+        let broker = |b: &MetadataResponseBroker| {
+            Some((NodeId(b.node_id), b.host.clone(), u16::try_from(b.port).ok()?))
+        };
+        let mut partitions = BTreeMap::new();
+        for topic in told.topics.iter().filter(|t| !t.is_internal) {
+            for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
+                let leader = (NodeId(p.leader_id), p.leader_epoch);
+                partitions.insert((topic.topic_id, p.partition_index), leader);
+            }
         }
+        Ok(Leaders { brokers: told.brokers.iter().filter_map(broker).collect(), partitions })
     }
-    Ok(Leaders { brokers: told.brokers.iter().filter_map(broker).collect(), partitions })
 }
 
 /// The client properties for the source. They may not fall back to a JAAS file as those of tools do: the

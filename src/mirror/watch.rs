@@ -39,12 +39,12 @@ pub struct Watch {
     is_finished: bool,
 }
 
-/// Gives `watch` the value of `SOURCE_ID` for its next round.
-pub fn pin(watch: &mut Watch, id: Option<String>) {
-    watch.pinned = id;
-}
-
 impl Watch {
+    /// Gives this watch the value of `SOURCE_ID` for its next round.
+    pub fn pin(&mut self, id: Option<String>) {
+        self.pinned = id;
+    }
+
     /// For the cluster that `servers` are of, which authenticates with `credentials`.
     ///
     /// # Errors

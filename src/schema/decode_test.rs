@@ -183,7 +183,8 @@ fn avro_reads_what_it_shows() {
             {{"name":"d","type":"bytes","default":"hi"}}]}}"#
         );
         let schema = try_compile(Format::Avro, &[&text]).unwrap();
-        let encode = |value: &str| schema.encode_shown(format!(r#"{{"v":{value}}}"#).as_bytes());
+        let encode =
+            |value: &str| schema.encode_shown(format!(r#"{{"v":{value}}}"#).as_bytes(), None);
         for value in good {
             assert_eq!(
                 schema.decode(&encode(value).unwrap()).unwrap(),
@@ -204,7 +205,7 @@ fn avro_reads_other_spellings_or_names_the_ambiguity() {
     let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}"#;
     let again = |kind: &str, json: &str| {
         let schema = try_compile(Format::Avro, &[kind]).unwrap();
-        schema.decode(&schema.encode_shown(json.as_bytes())?)
+        schema.decode(&schema.encode_shown(json.as_bytes(), None)?)
     };
 
     for (kind, typed, shown) in [
@@ -262,9 +263,9 @@ fn protobuf_reads_both_notations_of_well_known_types() {
         let [by_fields, short] = [by_fields, short].map(|json| format!(r#"{{"v":{json}}}"#));
 
         for json in [&by_fields, &short] {
-            let payload = schema.encode_shown(json.as_bytes()).unwrap();
+            let payload = schema.encode_shown(json.as_bytes(), None).unwrap();
             assert_eq!(schema.decode(&payload).unwrap(), by_fields);
-            assert_eq!(decode_short(&schema, &payload).unwrap(), short);
+            assert_eq!(schema.decode_short(&payload).unwrap(), short);
         }
     }
 }

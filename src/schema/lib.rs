@@ -249,12 +249,19 @@ impl Schema {
         checked.map_err(shorten)
     }
 
-    /// As [`Schema::encode`], for JSON as [`Schema::decode`] or [`decode_short`] writes it.
+    /// As [`Schema::encode`], for JSON as [`Schema::decode`] or [`Schema::decode_short`]
+    /// writes it. A Protobuf `message` is the first one unless it is named.
     ///
     /// # Errors
     /// Why it does not match the schema.
-    pub fn encode_shown(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        encode_shown_as(self, json, None)
+    pub fn encode_shown(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, String> {
+        match &self.parsed {
+            Parsed::Avro(avro) => {
+                avro.encode(&Node::with_unique_keys(json)?, true).map_err(shorten)
+            }
+            Parsed::Protobuf(protobuf) => protobuf.encode(json, message, true).map_err(shorten),
+            Parsed::Json(_) => self.encode(json, None),
+        }
     }
 
     /// The payload for `json`. A Protobuf `message` is the first one unless it is named.
@@ -269,66 +276,52 @@ impl Schema {
         };
         encoded.map_err(shorten)
     }
-}
 
-/// As [`Schema::decode`], with well-known types as Protobuf's JSON mapping has them: `"a"` for
-/// `{"value":"a"}`. `None` if the schema has none, or if `payload` is not decoded.
-#[must_use]
-pub fn decode_short(schema: &Schema, payload: &[u8]) -> Option<String> {
-    match &schema.parsed {
-        Parsed::Protobuf(schema) if schema.has_well_known_types() => {
-            check_size(payload.len(), SHOWN_BYTES_MAX).ok()?;
-            schema.decode(payload, true).ok()
+    /// As [`Schema::decode`], with well-known types as Protobuf's JSON mapping has them: `"a"` for
+    /// `{"value":"a"}`. `None` if the schema has none, or if `payload` is not decoded.
+    #[must_use]
+    pub fn decode_short(&self, payload: &[u8]) -> Option<String> {
+        match &self.parsed {
+            Parsed::Protobuf(protobuf) if protobuf.has_well_known_types() => {
+                check_size(payload.len(), SHOWN_BYTES_MAX).ok()?;
+                protobuf.decode(payload, true).ok()
+            }
+            _ => None,
         }
-        _ => None,
-    }
-}
 
-/// As [`Schema::encode_shown`]. A Protobuf `message` is the first one unless it is named.
-///
-/// # Errors
-/// Why it does not match the schema.
-pub fn encode_shown_as(
-    schema: &Schema,
-    json: &[u8],
-    message: Option<&str>,
-) -> Result<Vec<u8>, String> {
-    match &schema.parsed {
-        Parsed::Avro(avro) => avro.encode(&Node::with_unique_keys(json)?, true).map_err(shorten),
-        Parsed::Protobuf(protobuf) => protobuf.encode(json, message, true).map_err(shorten),
-        Parsed::Json(_) => schema.encode(json, None),
-    }
-}
+        /// Java's Avro parser has long accepted any default, so many schemas in use fail this.
+        ///
+        /// # Errors
+        /// The default of an Avro field does not have the field's type.
+        pub fn check_defaults(&self) -> Result<(), String> {
+            match &self.parsed {
+                Parsed::Avro(avro) => avro.check_defaults().map_err(shorten),
+                Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+            }
 
-/// Java's Avro parser has long accepted any default, so many schemas in use fail this.
-///
-/// # Errors
-/// The default of an Avro field does not have the field's type.
-pub fn check_defaults(schema: &Schema) -> Result<(), String> {
-    match &schema.parsed {
-        Parsed::Avro(schema) => schema.check_defaults().map_err(shorten),
-        Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
-    }
-}
+            /// Whether [`Schema::record_name`] gives `name` for some record.
+            #[must_use]
+            pub fn has_record_name(&self, name: &str) -> bool {
+                match &self.parsed {
+                    Parsed::Protobuf(protobuf) => protobuf.defines_message(name),
+                    Parsed::Avro(_) | Parsed::Json(_) => {
+                        self.record_name(&[]).is_some_and(|own| own == name)
+                    }
+                }
 
-/// Whether [`Schema::record_name`] gives `name` for some record.
-#[must_use]
-pub fn has_record_name(schema: &Schema, name: &str) -> bool {
-    match &schema.parsed {
-        Parsed::Protobuf(schema) => schema.defines_message(name),
-        Parsed::Avro(_) | Parsed::Json(_) => schema.record_name(&[]).is_some_and(|own| own == name),
-    }
-}
-
-/// The symbols of the enum that the record `payload` has at a path into the JSON of
-/// [`Schema::decode`]. Empty if the schema has no such field, and `None` if something other than an
-/// enum or null can be there.
-#[must_use]
-pub fn enum_symbols(schema: &Schema, payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
-    match &schema.parsed {
-        Parsed::Avro(schema) => schema.symbols_at(steps),
-        Parsed::Protobuf(schema) => schema.symbols_at(payload, steps),
-        Parsed::Json(_) => None,
+                /// The symbols of the enum that the record `payload` has at a path into the JSON of
+                /// [`Schema::decode`]. Empty if the schema has no such field, and `None` if something other than an
+                /// enum or null can be there.
+                #[must_use]
+                pub fn enum_symbols(&self, payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
+                    match &self.parsed {
+                        Parsed::Avro(avro) => avro.symbols_at(steps),
+                        Parsed::Protobuf(protobuf) => protobuf.symbols_at(payload, steps),
+                        Parsed::Json(_) => None,
+                    }
+                }
+            }
+        }
     }
 }
 

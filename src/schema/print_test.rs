@@ -65,7 +65,7 @@ fn an_ill_typed_avro_default_is_found_only_on_request() {
     let text = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"0"}]}"#;
     let schema = compile(Format::Avro, &[text]);
     assert_eq!(schema.check_strictly(), Ok(()));
-    assert!(crate::check_defaults(&schema).unwrap_err().contains("field R.a"));
+    assert!(schema.check_defaults().unwrap_err().contains("field R.a"));
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl<'a> Part<'a> {
                 // Released versions of `produce` read only Protobuf's JSON mapping.
                 let payload = match protobuf {
                     Some(schema) => schema.encode(json.as_bytes(), None).ok(),
-                    None => schema.and_then(|of| of.encode_shown(json.as_bytes()).ok()),
+                    None => schema.and_then(|of| of.encode_shown(json.as_bytes(), None).ok()),
                 };
                 // Alone, null stands for a tombstone.
                 let is_exact =

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use memchr::memmem;
 use serde::de::IgnoredAny;
-use vltava_schema::{Schema, decode_short, enum_symbols, frame::split_frame};
+use vltava_schema::{Schema, frame::split_frame};
 
 use crate::{
     binary, dead_letters,
@@ -225,7 +225,7 @@ impl Search {
         let short = [0, 1].map(|column| {
             let (_, label) = decoded[column].as_ref()?.as_ref().ok()?;
             let (id, payload) = self.frame(column, record).ok()??;
-            let json = decode_short(self.schemas.get(&id)?.as_ref().ok()?, payload)?;
+            let json = self.schemas.get(&id)?.as_ref().ok()?.decode_short(payload)?;
             Some(Ok((json, label.clone())))
         });
 
@@ -275,12 +275,12 @@ impl Search {
         failure.map_or(Ok(false), Err)
     }
 
-    /// As [`enum_symbols`]; empty for a part without a schema.
+    /// As [`Schema::enum_symbols`]; empty for a part without a schema.
     fn symbols(&self, column: usize, record: &Record<'_>, path: &str) -> Option<Vec<String>> {
         let is_in_other_part = path == ["@value", "@key"][column];
         let frame = self.frame(column, record).ok().flatten().filter(|_| !is_in_other_part);
         match frame.and_then(|(id, payload)| Some((self.schemas.get(&id)?, payload))) {
-            Some((Ok(schema), payload)) => enum_symbols(schema, payload, &fields::steps(path)),
+            Some((Ok(schema), payload)) => schema.enum_symbols(payload, &fields::steps(path)),
             _ => Some(Vec::new()),
         }
     }

@@ -34,7 +34,7 @@ fn examine_all(
     for (id, (text, json)) in (1_i32..).zip(records) {
         let source = Source { name: "s".to_owned(), text: (*text).to_owned() };
         let schema = Schema::compile(format, &[source]).unwrap();
-        let payload = schema.encode_shown(json.as_bytes()).unwrap();
+        let payload = schema.encode_shown(json.as_bytes(), None).unwrap();
         search.schemas.insert(id, Ok(Arc::new(schema)));
 
         let value = [&[0][..], &id.to_be_bytes(), &payload].concat();

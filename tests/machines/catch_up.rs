@@ -17,12 +17,7 @@ use vltava_app::{
         BatchHeader,
         batch::{CRC_FROM, batches, crc32c},
     },
-    testing::{
-        batches::Batch,
-        clock::Seeded,
-        corruption::Corruption,
-        fs::{SimFs, take_bytes_read},
-    },
+    testing::{batches::Batch, clock::Seeded, corruption::Corruption, fs::SimFs},
 };
 
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
@@ -140,11 +135,11 @@ impl Replica {
 
     /// The bytes that a fetch reads, in per cent of those that it returns.
     fn cost(&self, reader: Reader, offsets: Range<Offset>) -> usize {
-        take_bytes_read(&self.fs);
+        self.fs.take_bytes_read();
         let Response::Records { slices, .. } = self.fetch(reader, offsets) else {
             panic!("corrupt")
         };
-        100 * take_bytes_read(&self.fs) / slices.iter().map(|(_, len)| len).sum::<usize>()
+        100 * self.fs.take_bytes_read() / slices.iter().map(|(_, len)| len).sum::<usize>()
     }
 }
 
@@ -302,11 +297,11 @@ fn a_step_reads_little_more_than_its_allowance() {
     for _ in 0..3 {
         let mut cursor = Cursor::with_allowance(STEP_BYTES);
         cursor.shares = true;
-        take_bytes_read(&replica.fs);
+        replica.fs.take_bytes_read();
         replica.with(|log| cursor.read(log, 0, limits, at(LATER))).unwrap();
 
         assert_eq!((cursor.is_cut, cursor.allowance), (true, Some(0)));
-        assert!(take_bytes_read(&replica.fs) < STEP_BYTES + (16 << 10));
+        assert!(replica.fs.take_bytes_read() < STEP_BYTES + (16 << 10));
     }
 }
 

@@ -127,7 +127,7 @@ impl World {
         let bytes = Bytes::from(Batch::of(records, 10, self.now.wall_ms).bytes());
         let (now, mut scratch) = (self.now, std::mem::take(&mut self.scratch));
         let part = self.part(to);
-        let done = part.produce(&bytes, true, 12, now, &mut scratch);
+        let done = part.produce(&bytes, None, true, 12, now, &mut scratch);
         let done = done.map(|r| part.await_committed(r.last_offset)).map_err(|r| r.code);
         self.scratch = scratch;
         done

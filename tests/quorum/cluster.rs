@@ -110,7 +110,7 @@ impl Cluster {
 
     pub(crate) async fn open(&self, id: i32) -> Result<Quorum, QuorumError> {
         let (dir, _) = LogDir::open(Arc::new(OsFs), &self.dir(id), files()).unwrap();
-        Quorum::start(self.settings(id), dir, Arc::new(OsClock::new())).await
+        Quorum::start(0, self.settings(id), dir, Arc::new(OsClock::new())).await
     }
 
     pub(crate) async fn start(&self, id: i32, listener: TcpListener) -> Member {

@@ -207,7 +207,7 @@ async fn a_stopped_voter_holds_its_directory_no_longer() {
     for commits in 0..40 {
         let (dir, _) = LogDir::open(Arc::new(OsFs), &cluster.dir(1), cluster::files()).unwrap();
         let held = Arc::downgrade(&dir);
-        let quorum = Quorum::start(cluster.settings(1), dir, Arc::new(OsClock::new()));
+        let quorum = Quorum::start(0, cluster.settings(1), dir, Arc::new(OsClock::new()));
         let quorum = quorum.await.unwrap();
         let epoch = quorum.leadership().wait_for(|l| l.is_self).await.unwrap().epoch;
         for _ in 0..commits % 8 {

@@ -68,7 +68,7 @@ async fn fail_over(are_slow: &[bool]) {
     for (listener, id) in listeners.into_iter().zip(1..) {
         let disk = Arc::new(SlowFs::default());
         let (dir, _) = LogDir::open(disk.clone(), &cluster.dir(id), files()).unwrap();
-        let quorum = Quorum::start(cluster.settings(id), dir, Arc::new(OsClock::new()));
+        let quorum = Quorum::start(0, cluster.settings(id), dir, Arc::new(OsClock::new()));
         let quorum = Arc::new(quorum.await.unwrap());
         let listener = serve(listener, None, None, quorum.routes(), Arc::new(|_, _| {})).unwrap();
         members.push(Member { quorum, listener, controller: None });

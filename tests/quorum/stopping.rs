@@ -18,7 +18,7 @@ async fn fail_a_follower(idle: &Notify) {
     for (listener, id) in listeners.into_iter().zip(1..) {
         let (dir, _) = LogDir::open(Arc::new(OsFs), &cluster.dir(id), files()).unwrap();
         dirs.push(Arc::clone(&dir));
-        let quorum = Quorum::start(cluster.settings(id), dir, Arc::new(OsClock::new()));
+        let quorum = Quorum::start(0, cluster.settings(id), dir, Arc::new(OsClock::new()));
         let quorum = Arc::new(quorum.await.unwrap());
         let listener = serve(listener, None, None, quorum.routes(), Arc::new(|_, _| {})).unwrap();
         members.push(Member { quorum, listener, controller: None });

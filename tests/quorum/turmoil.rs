@@ -264,7 +264,7 @@ async fn voter(id: i32, home: Arc<Home>) -> turmoil::Result {
         },
         dial: Arc::new(TurmoilDial(Arc::clone(&home.refusing))),
     };
-    let quorum = Quorum::start(settings, open(&home), Arc::new(SimClock::new(1)));
+    let quorum = Quorum::start(0, settings, open(&home), Arc::new(SimClock::new(1)));
     let quorum = Arc::new(quorum.await?);
     serve(&quorum).await?;
     if home.work != Work::Nothing {

@@ -93,7 +93,7 @@ impl Cluster {
             log: LogPolicy::default(),
             dial: Arc::new(TcpDial),
         };
-        let quorum = Quorum::start(settings, dir, Arc::new(OsClock::new())).await.unwrap();
+        let quorum = Quorum::start(0, settings, dir, Arc::new(OsClock::new())).await.unwrap();
         let quorum = Arc::new(quorum);
         let listener = serve(listener, None, None, quorum.routes(), Arc::new(|_, _| {})).unwrap();
         self.members.insert(id, Member { quorum, listener });

@@ -151,7 +151,7 @@ pub(super) fn serve(
 ) -> ExitCode {
     // A log in a file may be watched by nobody.
     let told_elsewhere = config.logging.file.is_some();
-    match node::run_with(config, warnings, agent, ready) {
+    match node::run(config, warnings, agent, ready) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             let text = with_causes(&e);

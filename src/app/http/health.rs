@@ -370,7 +370,7 @@ fn disk(subject: &Subject) -> Check {
         if dir.is_some_and(|dir| purge_is_near(space, dir.account().deleted_topics)) {
             let free = space.usable / (space.total / 100).max(1);
             let image = subject.metadata.get().map(|source| source.image());
-            let outlook = match image.is_some_and(|image| hold::purges_early(&image)) {
+            let outlook = match image.is_some_and(|image| image.purges_early()) {
                 true => {
                     format!("at {PURGE_PERCENT} % free, deleted topics are purged on all brokers")
                 }

@@ -20,7 +20,7 @@ use crate::{
     net::nonce,
     security::{
         groups::Groups,
-        login::{Client, Exchange, Known, Progress, groups_of, with_groups},
+        login::{Client, Exchange, Known, Progress},
     },
 };
 
@@ -117,11 +117,11 @@ fn exchange(
     let mut listeners = settings.listeners.iter();
     let listener = listeners.find(|l| l.sasl.as_deref().is_some_and(|s| std::ptr::eq(s, terms)));
     let name = &listener.ok_or("the mechanism belongs to no listener")?.endpoint.name;
-    let mut server = with_groups(Exchange::new(login.mechanism), claim::groups(settings, name));
+    let mut server = Exchange::new(login.mechanism).with_groups(claim::groups(settings, name));
     loop {
         match server.receive(&message, &known, &nonce()).map_err(|refusal| refusal.why)? {
             Progress::In(identity, _) => {
-                return Ok((identity.principal, groups_of(&server).clone()));
+                return Ok((identity.principal, server.groups().clone()));
             }
             Progress::Goes(challenge) => {
                 issuers.reload_if_needed(terms, &server);

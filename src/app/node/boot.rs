@@ -179,15 +179,11 @@ pub(crate) struct RunningNode {
 }
 
 /// Runs a node until a signal ends it; SIGHUP reopens the log file. `warnings` are said once.
+/// Calls `ready` when clients are served.
 ///
 /// # Errors
 /// Why it did not start, or ended by itself.
-pub fn run(config: ServerConfig, warnings: &[String]) -> Result<(), NodeError> {
-    run_with(config, warnings, None, || ())
-}
-
-/// As [`run`]; calls `ready` when clients are served.
-pub(crate) fn run_with(
+pub(crate) fn run(
     config: ServerConfig,
     warnings: &[String],
     agent: Option<Agent>,
@@ -499,7 +495,7 @@ async fn start_controller(
     };
     let dir = Arc::clone(&dirs.metadata.1);
     let (partitions, clock) = (dirs.partitions(), Arc::clone(&world.clock));
-    let quorum = Arc::new(Quorum::start_beside(partitions, settings, dir, clock).await?);
+    let quorum = Arc::new(Quorum::start(partitions, settings, dir, clock).await?);
     let first = image_of(Position::START, bootstrap.iter().cloned());
     let first = Arc::new(first.map_err(|e| NodeError::Bootstrap(e.to_string()))?);
     let core = Core::new(core_settings(config, world, dirs, controllers, bootstrap))

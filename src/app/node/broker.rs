@@ -19,7 +19,7 @@ use crate::{
     coordinator::{
         Transactions,
         group::{self, settings::Settings as GroupSettings},
-        transaction::{driver::start_with_search, settings::TxnSettings},
+        transaction::settings::TxnSettings,
     },
     log::FlushDriver,
     metadata::{Delta, Endpoint, Image, ResourceType, Update, features},
@@ -337,7 +337,13 @@ fn start_transactions(
     settings.credentials = certificates::between_brokers(config, world);
     settings.takeover_ms = crate::takeover::time_ms(&*world.fs, config);
     let log = Arc::new(ReplicaOffsetsLog(Arc::clone(replicas), TRANSACTIONS_TOPIC));
-    start_with_search(log, broker.clone(), Some(broker.clone()), Arc::clone(&world.clock), settings)
+    Transactions::start(
+        log,
+        broker.clone(),
+        Some(broker.clone()),
+        Arc::clone(&world.clock),
+        settings,
+    )
 }
 
 fn registration(
@@ -519,7 +525,7 @@ fn client_quotas(config: &ServerConfig) -> Quotas {
         length: given("controller.quota.window.size.seconds")
             .map_or(window.length, |seconds| Duration::from_secs(seconds.into())),
     };
-    quota::with_mutation_window(window, mutation_window)
+    quota::Quotas::new(window, mutation_window)
 }
 
 fn set_quota_windows(config: &ServerConfig, replicas: &ReplicaTable) {

@@ -6,7 +6,6 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{isolation_driver, witness_driver};
 use crate::{
-    controller::wanted_leaders,
     replica::{
         cut_off_driver, handover::driver::HandoverDriver, isr_driver::IsrDriver,
         kept_markers_driver, late_txns_driver, lease_driver,
@@ -37,7 +36,7 @@ pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Broker, stopping: &watch::
         listener: config.inter_broker_listener.to_string(),
         credentials: broker.credentials.clone(),
     };
-    tasks.spawn(handovers.run(wanted_leaders(lifecycle)));
+    tasks.spawn(handovers.run(lifecycle.wanted_leaders()));
 
     let session = Duration::from_millis(config.cluster.session_timeout_ms.try_into().unwrap_or(0));
     cut_off_driver::start(tasks, table(), lifecycle.answered(), session, stopping.clone());

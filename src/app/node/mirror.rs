@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use vltava_mirror::{
-    Copier, Ending, Leaders, Source, SourceError, Watch, copier, source, state::SOURCE_ID,
+    Copier, Ending, Leaders, Source, SourceError, Watch, source, state::SOURCE_ID,
 };
 
 use crate::{
@@ -120,7 +120,7 @@ impl Reader {
     /// Asks who leads what, and has the leaders here follow those.
     async fn follow(&mut self, broker: &Broker) -> Result<(), SourceError> {
         let pinned = pinned(broker);
-        let told = source::leaders(&mut self.source, pinned.as_deref()).await;
+        let told = self.source.leaders(pinned.as_deref()).await;
         let (leaders, result) = match told {
             Ok(leaders) => {
                 self.heard = Instant::now();
@@ -241,7 +241,7 @@ impl Care {
     async fn round(&mut self, broker: &Broker, stage: Stage) -> Result<Vec<String>, String> {
         match self {
             Self::Copying(copier) => {
-                copier::pin(copier, pinned(broker));
+                copier.pin(pinned(broker));
                 copier.round(stage == Stage::Promoting).await
             }
             Self::Ending(ending) => ending.round().await.map(|()| Vec::new()),
@@ -303,7 +303,7 @@ async fn rest_watching(broker: &Broker, copier: &mut Copier, begun: Instant) {
         }
 
         let checked = Instant::now();
-        if let Err(e) = copier::check_source(copier).await {
+        if let Err(e) = copier.check_source().await {
             tracing::debug!("Failed to check the mirror's source: {e}");
         }
         pause = pause_after(checked);
@@ -318,7 +318,7 @@ async fn watch_source(broker: Arc<Broker>) {
             own_address(&broker).and_then(|at| Watch::new(&mirror, at, broker.credentials.clone()));
         while is_first(&broker) && watched(&broker).as_ref() == Some(&mirror) {
             let (Ok(watch), looked) = (&mut watch, Instant::now()) else { break };
-            vltava_mirror::watch::pin(watch, pinned(&broker));
+            watch.pin(pinned(&broker));
             match watch.round().await {
                 Ok(notes) => notes.iter().for_each(|note| tracing::warn!("mirror: {note}")),
                 Err(e) => {

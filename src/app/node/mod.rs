@@ -32,5 +32,5 @@ mod usage_driver;
 mod watchers;
 mod witness_driver;
 
-pub(crate) use boot::run_with;
-pub use boot::{NodeError, run};
+pub use boot::NodeError;
+pub(crate) use boot::run;

@@ -14,7 +14,6 @@ use crate::{
     base::{TopicPartition, Uuid},
     log::{
         DirState, Leftover, Log, LogInit, Recovery,
-        dir::future,
         gate::Reason,
         integrity::read_back,
         names::{self, Fate},
@@ -98,7 +97,7 @@ fn keep_as_stray(table: &ReplicaTable, dir: usize, copy: &Leftover, why: &str) {
     tracing::warn!(copy = copy.name, "Renaming the future replica to *-stray: {why}");
 
     log_dir.adopt_future(&copy.tp, &copy.name);
-    match future::set_aside(log_dir, &copy.tp, unique) {
+    match log_dir.set_aside(&copy.tp, unique) {
         Ok(()) => log_dir.note_stray(&names::doomed_dir(&copy.tp, unique, Fate::Stray)),
         Err(e) => tracing::error!(copy = copy.name, "Failed to rename the future replica: {e}"),
     }

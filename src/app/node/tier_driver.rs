@@ -20,7 +20,6 @@ use crate::{
         Layers, ServerConfig,
         tier::{BACKUP_AGE, Location, TierKeys, URL},
     },
-    coordinator::group::standing::committed_by_id,
     metadata::{Image, ResourceType, backup::Backups, tiers::is_tiered},
     net::bucket,
     pb::tier::{Backup, Commit, Config, Offsets},
@@ -29,8 +28,7 @@ use crate::{
     server::{Broker, context},
     tier::{
         Settings, Tier, TierError,
-        backup_driver::{backup_of, inherited_retention, set_decryption_keys, stamped},
-        limit_transfers,
+        backup_driver::{backup_of, inherited_retention, stamped},
     },
 };
 
@@ -52,9 +50,9 @@ pub(crate) fn open(
         is_single_threaded: false,
     };
     let tier = Tier::new(store, settings, Arc::clone(clock), Arc::clone(entropy));
-    limit_transfers(&tier, plan.uploads);
+    tier.limit_transfers(plan.uploads);
     tier.read_only.store(location.keys.read_only, Relaxed);
-    set_decryption_keys(&tier, &config.layers);
+    tier.set_decryption_keys(&config.layers);
     Ok(Some(tier))
 }
 
@@ -184,7 +182,7 @@ fn offsets(broker: &Broker, image: &Image) -> [Shards; 2] {
         let mut all = Vec::new();
         for g in broker.groups.standing() {
             let shard = broker.groups.partition_of(&g.group);
-            for (topic, id, partition, offset) in committed_by_id(&g) {
+            for (topic, id, partition, offset) in g.committed_by_id() {
                 all.push((shard, commit(&g.group, topic, id, partition, offset)));
             }
         }

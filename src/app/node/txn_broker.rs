@@ -17,7 +17,7 @@ use crate::{
     },
     metadata::{Image, kept_markers::KeptMarker},
     pb::controller::submit_request::Command,
-    replica::txn::{self, TxnDecision},
+    replica::txn::TxnDecision,
     server::Broker,
 };
 
@@ -99,7 +99,7 @@ impl MarkerSearch for LateBroker {
             let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
             let slot = broker.replicas.by_name(&topic, partition);
             let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
-            txn::lacks_marker(&slot, decision, broker.clock.now()).map_err(|refusal| refusal.code)
+            slot.lacks_marker(decision, broker.clock.now()).map_err(|refusal| refusal.code)
         });
         search.map(|found| found.unwrap_or(Err(ErrorCode::UnknownServerError))).boxed()
     }

@@ -25,7 +25,6 @@ use crate::{
     tier::{
         Tier,
         names::{self, Folder},
-        newest_after,
     },
 };
 
@@ -119,8 +118,7 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
     let folder = Folder::of((id_of(topic), partition), &known);
     let start = if known.is_discarded { known.end() } else { known.start };
     let is_start_known = known.sequence > 0 && (known.is_discarded || !known.is_unexplored());
-    let newest =
-        newest_after(tier, &folder, is_start_known.then_some(start..start), &known).await?;
+    let newest = tier.newest_after(&folder, is_start_known.then_some(start..start), &known).await?;
     let sequence = newest.sequence.max(known.sequence) + 1;
     let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
     let head = match newest.found {

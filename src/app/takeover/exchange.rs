@@ -233,7 +233,7 @@ impl<'a> StoppedNode<'a> {
         }
         let zookeepers_id = self.zookeeper.as_ref().and_then(zookeeper::cluster_id);
         if let (Some(znodes), None) = (&self.zookeeper, &zookeepers_id) {
-            zookeeper::read_with(znodes, true)?;
+            zookeeper::read(znodes, true)?;
             return Err(refused(
                 "ZooKeeper has no /cluster/id: upgrade to Kafka 0.10.1 or later first",
             ));
@@ -327,7 +327,7 @@ impl<'a> StoppedNode<'a> {
                 Ok((Way::ToKafka, None))
             }
             Ok(false) if self.zookeeper.is_some() => {
-                let read = |znodes| zookeeper::read_with(znodes, self.is_running);
+                let read = |znodes| zookeeper::read(znodes, self.is_running);
                 Ok((Way::ToVltava, self.zookeeper.as_ref().map(read).transpose()?))
             }
             Ok(false) => Err(refused(format!(

@@ -127,16 +127,12 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Reads the metadata. Its version is that of the last release that knows ZooKeeper.
+/// Reads the metadata. Its version is that of the last release that knows ZooKeeper. With
+/// `may_run`, brokers may still be registered.
 ///
 /// # Errors
 /// Brokers run, something is under way, or a znode is not understood.
-pub fn read(znodes: &Znodes) -> Result<KafkaMetadata> {
-    read_with(znodes, false)
-}
-
-/// As [`read`]; with `may_run`, brokers may still be registered.
-pub(super) fn read_with(znodes: &Znodes, may_run: bool) -> Result<KafkaMetadata> {
+pub(super) fn read(znodes: &Znodes, may_run: bool) -> Result<KafkaMetadata> {
     let refused = |text: &str| Err(ZookeeperError::Refused(text.to_owned()));
     if !znodes.contains_key("/brokers/topics") {
         return refused(

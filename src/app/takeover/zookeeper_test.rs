@@ -70,7 +70,7 @@ fn znodes() -> Znodes {
 fn everything_comes_along() {
     let znodes = znodes();
     assert_eq!(cluster_id(&znodes).as_deref(), Some("_8FM4ltQRyCygNGJVcvK4A"));
-    let image = read(&znodes).unwrap().image;
+    let image = read(&znodes, false).unwrap().image;
     assert_eq!(image.features().level(METADATA_VERSION), 21);
     let names: Vec<_> = image.topics().iter().map(|t| &*t.name).collect();
     assert_eq!(names, ["a", "old"]);
@@ -82,7 +82,7 @@ fn everything_comes_along() {
     assert_eq!(topic.partition(1).unwrap().isr.len(), 2);
     let old = image.topics().by_name("old").unwrap().id;
     assert!(old != Uuid::ZERO && !old.is_reserved());
-    assert_eq!(read(&znodes).unwrap().image, image, "each node finds the same ids");
+    assert_eq!(read(&znodes, false).unwrap().image, image, "each node finds the same ids");
     assert_eq!(
         image.configs().value(&ConfigResource::topic("a"), "segment.bytes"),
         Some("1048576")
@@ -117,7 +117,7 @@ fn what_is_not_ready_is_refused_with_the_cause() {
         let mut znodes = znodes();
         let data = data.as_bytes().to_vec();
         znodes.insert(path.to_owned(), Znode { data, ..Znode::default() });
-        read(&znodes).unwrap_err().to_string()
+        read(&znodes, false).unwrap_err().to_string()
     };
     assert!(refused("/brokers/ids/7", "{}").contains("broker 7 is running"));
     assert!(refused("/admin/reassign_partitions", "{}").contains("reassignment"));
@@ -136,5 +136,5 @@ fn what_is_not_ready_is_refused_with_the_cause() {
         let told = refused(path, data);
         assert!(told.starts_with(&format!("znode {path}: ")), "{told}");
     }
-    assert!(matches!(read(&Znodes::new()), Err(ZookeeperError::Refused(_))));
+    assert!(matches!(read(&Znodes::new(), false), Err(ZookeeperError::Refused(_))));
 }

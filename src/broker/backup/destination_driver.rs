@@ -19,7 +19,7 @@ use crate::{
     net::bucket::StoreError,
     pb::backup::{Destination, Empty, Status, request::Step, response::Kind},
     replica::{
-        partition::restore::{LowSpace, available_bytes, restore_pause},
+        partition::restore::{LowSpace, available_bytes},
         table::ReplicaTable,
     },
 };
@@ -48,7 +48,7 @@ struct Loading {
 fn measure_replicas(table: &ReplicaTable, replicas: &[Loading], done_bytes: u64) -> Measured {
     let mut measured = Measured { copied_bytes: done_bytes, pause: None };
     for replica in replicas {
-        let found = table.with_partition(replica.key, |p, _| (p.log.size(), restore_pause(p)));
+        let found = table.with_partition(replica.key, |p, _| (p.log.size(), p.restore_pause()));
         let (local_bytes, pause) = found.unwrap_or_default();
         measured.copied_bytes += replica.total_bytes.min(replica.remote_bytes + local_bytes);
         if let Some(why) = pause {

@@ -40,7 +40,7 @@ use crate::{
         change::{Abort, Advance, Create, Kind, Loaded},
         request, response,
     },
-    replica::partition::{Partition, restore::restore_pause},
+    replica::partition::Partition,
     tier::{
         NotOwner,
         names::{Folder, sequence_of},
@@ -86,7 +86,7 @@ fn user_of(record: &Record) -> Option<&Arc<str>> {
 
 /// `None` unless `partition` waits for records, and has space for them.
 fn elected(key: Key, partition: &Partition) -> Option<Elected> {
-    let log_end = partition.awaited_offset().filter(|_| restore_pause(partition).is_none())?;
+    let log_end = partition.awaited_offset().filter(|_| partition.restore_pause().is_none())?;
     let config = Arc::clone(partition.log.config());
     Some(Elected { key, leader_epoch: partition.leader_epoch(), log_end, config })
 }

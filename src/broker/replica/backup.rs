@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, Now, Offset},
-    log::{LogError, read_retained},
+    log::LogError,
     metadata::tiers::Key,
     record::batch::batches,
 };
@@ -78,7 +78,7 @@ impl ReplicaTable {
             let bytes_max = READ_BYTES_MAX.min(bytes_min - all.len());
             let read = self.with_partition(key, |partition, now| {
                 partition.check_leader(epoch).map_err(|_| AccessError::NotLeader)?;
-                Ok(read_retained(&mut partition.log, may_wait, from..offsets.end, bytes_max, now)?)
+                Ok(partition.log.read_retained(may_wait, from..offsets.end, bytes_max, now)?)
             })?;
 
             let chunk = match read {

@@ -62,7 +62,7 @@ impl ReplicaTable {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         let receipt =
-            partition.produce(batch, true, PRODUCE_VERSION, now, &mut Scratch::default())?;
+            partition.produce(batch, None, true, PRODUCE_VERSION, now, &mut Scratch::default())?;
         let committed = partition.await_committed(receipt.last_offset);
         let needs_flush = self.look_after(slot, &mut partition, now);
         drop(partition);

@@ -28,7 +28,7 @@ impl ReplicaTable {
 
     /// Flushes the partitions of one request. If the first began alone, the others would have to
     /// wait for its commit and then for their own.
-    pub(crate) fn flush_all(&self, mut slots: Vec<Arc<Slot>>) {
+    pub fn flush_all(&self, mut slots: Vec<Arc<Slot>>) {
         while let Some(dir) = slots.first().map(|slot| slot.dir()) {
             let others = slots.extract_if(1.., |slot| slot.dir() != dir).collect();
             begin(&self.dirs()[dir].flusher, &self.clock, take(&mut slots));
@@ -63,7 +63,7 @@ fn begin(driver: &Arc<FlushDriver>, clock: &Arc<dyn Clock>, slots: Vec<Arc<Slot>
             requests.push((ticket, Box::new(move |done| round.end(slot, done))));
         }
     }
-    driver.submit_all(requests);
+    driver.submit(requests);
 }
 
 impl Round {

@@ -53,7 +53,7 @@ pub mod life;
 pub mod lost_driver;
 pub mod partition;
 mod partition_map;
-pub(crate) mod produce;
+pub mod produce;
 pub mod publish;
 pub mod quota;
 pub mod read;

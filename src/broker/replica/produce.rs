@@ -12,10 +12,8 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, Now},
-    log::VerificationGuard,
     record::{
-        self, BatchHeader, Codec, ProduceContext, Rules, Scratch, Validated,
-        validate::{renew_append_time, validate},
+        self, BatchHeader, Codec, ProduceContext, Rules, Scratch, Validated, validate::validate,
     },
 };
 
@@ -24,25 +22,28 @@ thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
 }
 
-pub(crate) type Verdict = Result<Validated, record::Refusal>;
+/// The result of a [`Validation`].
+pub type Verdict = Result<Validated, record::Refusal>;
 
 /// The check of a batch that takes too long for a worker or a partition's lock.
 #[derive(Debug)]
-pub(crate) struct Validation {
+pub struct Validation {
     records: Bytes,
     rules: Rules,
     context: ProduceContext,
 }
 
 impl Validation {
-    pub(crate) fn run(&self) -> Verdict {
+    /// Checks the batch on this thread.
+    pub fn run(&self) -> Verdict {
         SCRATCH
             .with_borrow_mut(|scratch| validate(&self.records, &self.rules, self.context, scratch))
     }
 }
 
+/// The outcome of [`ReplicaTable::produce`].
 #[derive(Debug)]
-pub(crate) enum Produced {
+pub enum Produced {
     /// With what the response must wait for, if anything.
     Appended(Receipt, Option<oneshot::Receiver<Committed>>),
     /// Nothing was written.
@@ -50,38 +51,13 @@ pub(crate) enum Produced {
 }
 
 impl ReplicaTable {
-    /// Appends the batch of one partition of a Produce request; with it comes what to wait for
-    /// before the answer, if anything. `guard` is the word of the transaction's coordinator, for a
-    /// batch that begins a transaction in the partition.
+    /// Appends the batch of one partition of a Produce request. Adds `slot` to `flushes` if it
+    /// needs [`ReplicaTable::flush_all`].
     ///
     /// # Errors
     /// What the client is told; nothing was written. `InvalidTxnState` if the batch would begin a
-    /// transaction without that word.
+    /// transaction without the coordinator's verification.
     pub fn produce(
-        &self,
-        slot: &Arc<Slot>,
-        records: &Bytes,
-        guard: Option<VerificationGuard>,
-        acks: Acks,
-        api_version: i16,
-        now: Now,
-    ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
-        let producer = Producer { guard, acks, api_version, may_skip_batches: true };
-        let mut flushes = Vec::new();
-        let mut verdict = None;
-        loop {
-            match self.produce_for(producer, slot, (records, verdict), now, &mut flushes)? {
-                Produced::Deferred(validation) => verdict = Some(validation.run()),
-                Produced::Appended(receipt, wait) => {
-                    self.flush_all(flushes);
-                    return Ok((receipt, wait));
-                }
-            }
-        }
-    }
-
-    /// Adds `slot` to `flushes` if it needs [`ReplicaTable::flush_all`].
-    pub(crate) fn produce_for(
         &self,
         producer: Producer,
         slot: &Arc<Slot>,
@@ -114,7 +90,7 @@ impl ReplicaTable {
         let rules = &partition.settings().rules;
         let verdict = match verdict {
             // Append times must not go back in the log.
-            Some(verdict) => Some(verdict.map(|batch| renew_append_time(batch, rules, context))),
+            Some(verdict) => Some(verdict.map(|batch| batch.renew_append_time(rules, context))),
             None => SCRATCH.with_borrow_mut(|s| validate_briefly(records, rules, context, s)),
         };
         let Some(verdict) = verdict else {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, detach, gate::Reason, is_stray},
+    log::{Log, detach, gate::Reason},
     metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
@@ -322,7 +322,7 @@ impl ReplicaTable {
         if !matches!(there, Ok(Some(_))) {
             return Some(true);
         }
-        let is_old_copy = writers == Writers::Source && is_stray(log_dir, id);
+        let is_old_copy = writers == Writers::Source && log_dir.is_stray(id);
         if !is_old_copy && log_dir.topic_id(id).is_ok_and(|on_disk| on_disk == Some(topic_id)) {
             tracing::error!(
                 partition = %id,

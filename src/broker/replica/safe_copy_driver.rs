@@ -104,7 +104,7 @@ pub fn inspect(table: &ReplicaTable, replicas: &[SyncReplica]) -> Vec<Inspection
     let inspections = replicas.iter().map(inspect).collect();
 
     for (dir, syncs) in table.dirs().iter().zip(syncs) {
-        dir.flusher.submit_all(syncs);
+        dir.flusher.submit(syncs);
     }
     inspections
 }

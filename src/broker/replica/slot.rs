@@ -32,7 +32,7 @@ use crate::{
         blocking::{self, Mutex, MutexGuard},
         contention::Contention,
     },
-    log::{LogDir, ProducerEntry, requests_in_io},
+    log::{LogDir, ProducerEntry},
     sched::threads::{self, BLOCKED_PER_DISK},
 };
 
@@ -232,7 +232,7 @@ impl Slot {
     }
 
     fn is_disk_crowded(&self, requests: usize) -> bool {
-        threads::blocked() >= requests && requests_in_io(self.log_dir()) >= requests
+        threads::blocked() >= requests && self.log_dir().requests_in_io() >= requests
     }
 
     /// Makes a change in memory that must not be lost. If the lock's holder hangs, this returns

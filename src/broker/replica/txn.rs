@@ -12,7 +12,6 @@ use super::{
 pub use crate::log::{Origin, VerificationGuard, producers::TxnDecision};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, blocking::Replaceable, mutant},
-    log::producers,
     record::Validated,
 };
 
@@ -71,17 +70,17 @@ impl Slot {
         let mut producers = partition.log.producers(now)?;
         Ok(producers.any(|(own, p)| own == id && p.epoch <= epoch && p.txn_first_offset.is_some()))
     }
-}
 
-/// As [`producers::lacks_marker`]. Waits for the disk.
-///
-/// # Errors
-/// `NotLeaderOrFollower`, storage errors.
-pub fn lacks_marker(slot: &Slot, decision: TxnDecision, now: Now) -> Result<bool, Refusal> {
-    let mut partition = slot.lock_for_io()?;
-    partition.check_leader(-1)?;
-    partition.write_kept_markers(now)?;
-    Ok(producers::lacks_marker(&mut partition.log, decision, now)?)
+    /// As [`Log::lacks_marker`](crate::log::Log::lacks_marker). Waits for the disk.
+    ///
+    /// # Errors
+    /// `NotLeaderOrFollower`, storage errors.
+    pub fn lacks_marker(&self, decision: TxnDecision, now: Now) -> Result<bool, Refusal> {
+        let mut partition = self.lock_for_io()?;
+        partition.check_leader(-1)?;
+        partition.write_kept_markers(now)?;
+        Ok(partition.log.lacks_marker(decision, now)?)
+    }
 }
 
 impl ReplicaTable {

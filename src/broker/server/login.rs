@@ -22,7 +22,7 @@ use crate::{
     security::{
         audit::Attempt,
         kerberos::Service,
-        login::{Exchange, Identity, Known, Progress, Refusal, groups_of, with_groups},
+        login::{Exchange, Identity, Known, Progress, Refusal},
         scram::LEGACY_NONCE,
     },
     server::{
@@ -166,7 +166,7 @@ impl Login {
         let mut state = self.state();
         if let Some(Identity { principal, by_token, .. }) = state.admitted.take() {
             (session.principal, session.by_token) = (principal, by_token);
-            session.new_groups = Some(groups_of(&state.exchange).clone());
+            session.new_groups = Some(state.exchange.groups().clone());
         }
         let proof = match state.step(&**node, conn, session, request)? {
             Step::Serve => return Ok(None),
@@ -277,7 +277,7 @@ impl State {
             return self.refuse(caller.chunks(&SaslHandshakeResponse { error_code, mechanisms }));
         };
         let exchange = Exchange::new(*wanted).with_legacy_nonce(self.accepts_legacy_nonce);
-        self.exchange = with_groups(exchange, self.groups_claim.clone());
+        self.exchange = exchange.with_groups(self.groups_claim.clone());
         self.again = self.known.as_ref().map(|_| Instant::now());
         self.phase = Phase::Proof { framed: caller.version > 0 };
         caller.ready(&SaslHandshakeResponse { error_code: ErrorCode::None, mechanisms })

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     base::{NodeId, ports::Space, space::purge_is_near},
-    metadata::{Image, PartitionRegistration, hold},
+    metadata::{Image, PartitionRegistration},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     wire::manage::{
         BrokerLoad, DirectorySpace, ManageRequest, ManageResponse, NodeRemoval, PartitionMove,
@@ -58,7 +58,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
             return ManageResponse { error_code, error_message, ..Default::default() };
         }
     };
-    let purges_early = hold::purges_early(&node.image());
+    let purges_early = node.image().purges_early();
     ManageResponse {
         format_level: node.image().features().format_level().cast_signed(),
         is_running: reply.is_running,

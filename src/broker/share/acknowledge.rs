@@ -83,9 +83,11 @@ impl AckBatch {
 
 /// Why acknowledgements are rejected. The message reaches the application's commit callback.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Rejection {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: Option<&'static str>,
+pub struct Rejection {
+    /// The error code of the response.
+    pub code: ErrorCode,
+    /// The cause, if the code does not tell it.
+    pub message: Option<&'static str>,
 }
 
 impl From<ErrorCode> for Rejection {
@@ -118,17 +120,6 @@ impl SharePartition {
     /// `InvalidRecordState` for records that the member does not have, or of which it has spoken
     /// already; `InvalidRequest` for records that were never handed out.
     pub fn acknowledge(
-        &mut self,
-        member: &Arc<str>,
-        acks: &[AckBatch],
-        settings: &ShareSettings,
-        now: Now,
-    ) -> Result<Option<WriteNo>, ErrorCode> {
-        self.acknowledge_or_explain(member, acks, settings, now).map_err(|why| why.code)
-    }
-
-    /// [`SharePartition::acknowledge`], with the cause of a rejection.
-    pub(super) fn acknowledge_or_explain(
         &mut self,
         member: &Arc<str>,
         acks: &[AckBatch],

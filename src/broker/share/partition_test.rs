@@ -82,7 +82,9 @@ impl Member {
         kind: AckType,
     ) -> Result<bool, ErrorCode> {
         let ack = AckBatch { first, last, types: vec![kind] };
-        p.acknowledge(&self.0, &[ack], &self.1, at_ms(0)).map(|w| w.is_some())
+        p.acknowledge(&self.0, &[ack], &self.1, at_ms(0))
+            .map(|w| w.is_some())
+            .map_err(|why| why.code)
     }
 }
 
@@ -153,7 +155,7 @@ fn renewed_locks_last_longer() {
     assert_eq!(p.next_deadline(), at_ms(50_000).mono);
     a.1.renews = false;
     let refused = p.acknowledge(&a.0, &[renew], &a.1, at_ms(0));
-    assert_eq!(refused, Err(ErrorCode::InvalidRecordState));
+    assert_eq!(refused.map_err(|why| why.code), Err(ErrorCode::InvalidRecordState));
 }
 
 #[test]

@@ -210,21 +210,10 @@ impl SharePartitions {
 
     /// Takes over what a member says of records of one partition. The answer comes when it is
     /// written.
-    pub fn acknowledge(
-        &self,
-        session: &SessionKey,
-        partition: PartitionKey,
-        acks: &[AckBatch],
-    ) -> oneshot::Receiver<Acked> {
-        self.acknowledge_or_explain(session, partition, acks).unwrap_or_else(|why| {
-            let (tell, told) = oneshot::channel();
-            let _ = tell.send(Err(why.code));
-            told
-        })
-    }
-
-    /// [`SharePartitions::acknowledge`], with the cause of a rejection that needs no write.
-    pub(crate) fn acknowledge_or_explain(
+    ///
+    /// # Errors
+    /// A rejection that needs no write.
+    pub(crate) fn acknowledge(
         &self,
         session: &SessionKey,
         partition: PartitionKey,
@@ -237,7 +226,7 @@ impl SharePartitions {
         let mut state = slot.lock();
         let write = match &mut state.role {
             Role::Active(p) => {
-                let write = p.acknowledge_or_explain(&session.member, acks, &settings, now)?;
+                let write = p.acknowledge(&session.member, acks, &settings, now)?;
                 self.inner.acknowledged.add(acks, p.start_offset());
                 write
             }

@@ -148,15 +148,15 @@ impl ReadError {
     }
 }
 
-/// Lets `tier` also read what the decryption keys of `layers` have encrypted.
-pub fn set_decryption_keys(tier: &Tier, layers: &Layers) {
-    let keys = decryption_keys(layers);
-    if !keys.is_empty() {
-        _ = tier.decryption_keys.set(keys);
-    }
-}
-
 impl Tier {
+    /// Lets this tier also read what the decryption keys of `layers` have encrypted.
+    pub fn set_decryption_keys(&self, layers: &Layers) {
+        let keys = decryption_keys(layers);
+        if !keys.is_empty() {
+            _ = self.decryption_keys.set(keys);
+        }
+    }
+
     /// Identifies the encryption key during a rotation, which lasts while there are other keys.
     pub(crate) fn rotation_key_id(&self) -> Option<u32> {
         self.decryption_keys.get()?;

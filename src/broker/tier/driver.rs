@@ -126,15 +126,15 @@ impl fmt::Debug for Tier {
     }
 }
 
-/// Lowers the memory of a new tier's uploads to `bytes`, and that of its read-backs to half of it.
-pub fn limit_transfers(tier: &Tier, bytes: usize) {
-    // One of each must always fit.
-    let excess = Plan::FULL.uploads - bytes.max(crate::net::bucket::UPLOAD_BYTES_MAX);
-    tier.upload_memory.forget_permits(excess);
-    tier.read_back_memory.forget_permits(excess / 2);
-}
-
 impl Tier {
+    /// Lowers the memory of a new tier's uploads to `bytes`, and that of its read-backs to half of it.
+    pub fn limit_transfers(&self, bytes: usize) {
+        // One of each must always fit.
+        let excess = Plan::FULL.uploads - bytes.max(crate::net::bucket::UPLOAD_BYTES_MAX);
+        self.upload_memory.forget_permits(excess);
+        self.read_back_memory.forget_permits(excess / 2);
+    }
+
     /// Sends nothing yet. Must be called within a runtime.
     pub fn new(
         store: Arc<dyn Store>,

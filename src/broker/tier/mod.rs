@@ -71,13 +71,12 @@ mod repair_driver;
 
 pub(crate) use self::read_driver::Aborts;
 pub use self::{
-    driver::{Counter, Settings, Tier, limit_transfers},
+    driver::{Counter, Settings, Tier},
     edit_driver::Edit,
     error::{NotOwner, TierError},
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
     read_driver::{Miss, Remote, RemoteRead},
-    rebuild_driver::newest_after,
 };
 
 /// What a topic's problem names if a remote segment is missing or corrupt.

@@ -419,7 +419,7 @@ impl Tier {
         folder: &Folder,
         known: Option<Range<Offset>>,
     ) -> Result<Newest, StoreError> {
-        newest_after(self, folder, known, &Head::default()).await
+        self.newest_after(folder, known, &Head::default()).await
     }
 
     async fn newest_in(
@@ -454,17 +454,17 @@ impl Tier {
         });
         Ok(Newest { sequence, found, problems })
     }
-}
 
-/// As [`Tier::newest_within`], without the uploads that a restore of `head` has left behind.
-///
-/// # Errors
-/// A request failed.
-pub async fn newest_after(
-    tier: &Tier,
-    folder: &Folder,
-    known: Option<Range<Offset>>,
-    head: &Head,
-) -> Result<Newest, StoreError> {
-    tier.newest_in(folder, known, History::after(head)).await
+    /// As [`Tier::newest_within`], without the uploads that a restore of `head` has left behind.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn newest_after(
+        &self,
+        folder: &Folder,
+        known: Option<Range<Offset>>,
+        head: &Head,
+    ) -> Result<Newest, StoreError> {
+        self.newest_in(folder, known, History::after(head)).await
+    }
 }

@@ -43,7 +43,7 @@ pub use drivers::{
     carrier_driver::{Carrier, ClientRequest},
     client_driver::{ClientError, ControllerClient},
     core_driver::{ControllerDriver, ControllerHandle},
-    lifecycle_driver::{BrokerLifecycle, BrokerSettings, BrokerState, wanted_leaders},
+    lifecycle_driver::{BrokerLifecycle, BrokerSettings, BrokerState},
     registration_driver::{ControllerRegistration, ControllerSettings},
     release_driver::await_older_controller,
     service_driver,

@@ -126,22 +126,12 @@ impl Quorum {
     /// Opens the log in `dir` and starts the member. It answers peers once [`Quorum::routes`] are
     /// served. The only voter is elected before this returns or shortly after.
     ///
-    /// # Errors
-    /// See [`QuorumError`].
-    pub async fn start(
-        settings: QuorumSettings,
-        dir: Arc<LogDir>,
-        clock: Arc<dyn Clock>,
-    ) -> Result<Self, QuorumError> {
-        Self::start_beside(0, settings, dir, clock).await
-    }
-
-    /// As [`Quorum::start`], on a node whose log directories contain so many `partitions`. With
-    /// any, it does not help to start a new cluster.
+    /// `partitions` counts those in the log directories of this node. With any, it does not help to
+    /// start a new cluster.
     ///
     /// # Errors
     /// See [`QuorumError`].
-    pub async fn start_beside(
+    pub async fn start(
         partitions: usize,
         settings: QuorumSettings,
         dir: Arc<LogDir>,

@@ -2,7 +2,7 @@
 //! original topic and partition, and without the headers about the failure.
 
 use maud::{Markup, html};
-use vltava_schema::{Schema, decode_short};
+use vltava_schema::Schema;
 use vltava_search::{
     dead_letters::{self, Origin},
     decoder::hex,
@@ -108,7 +108,7 @@ impl Editable {
             return Some(Self { json, schema: id.to_string(), is_exact: true });
         }
 
-        let json = decode_short(schema, payload).or_else(|| schema.decode(payload).ok());
+        let json = schema.decode_short(payload).or_else(|| schema.decode(payload).ok());
         let json = json.filter(|json| !json.contains(['\r', '\n']))?;
         let message = schema.record_name(payload).filter(|_| schema.format_name() == "Protobuf");
         let mut again = encode_shown(schema, &json, message.as_deref()).ok();

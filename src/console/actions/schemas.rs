@@ -9,7 +9,7 @@ use vltava_registry::{
     document::{Document, Reference},
     subject::escape,
 };
-use vltava_schema::{SOURCES_MAX, Schema, encode_shown_as, frame};
+use vltava_schema::{SOURCES_MAX, Schema, frame};
 use vltava_search::Missing;
 
 use super::{
@@ -150,7 +150,7 @@ impl Call<'_> {
         let id = root.id;
         let schema = self.page.compile(self.viewer, root).await?;
         let encoded =
-            worker::run(move || Ok(frame::join(id, &schema.encode_shown(json.as_bytes())?)));
+            worker::run(move || Ok(frame::join(id, &schema.encode_shown(json.as_bytes(), None)?)));
         encoded.await.flatten().map_err(|why| {
             AdminError::Usage(format!("The record does not match {subject}: {why}."))
         })
@@ -189,7 +189,7 @@ pub(super) fn encode_shown(
         Some(name) if schema.format_name() != "Protobuf" => {
             Err(format!("only Protobuf has messages, so remove {name} after the id"))
         }
-        _ => encode_shown_as(schema, json.as_bytes(), message),
+        _ => schema.encode_shown(json.as_bytes(), message),
     }
 }
 

@@ -183,7 +183,7 @@ mod tests {
             let schema = Schema::compile(format, &[source]).unwrap();
             let sample = sample(format, &schema);
             assert!(sample.starts_with("{\"id\":"), "{sample}");
-            assert_eq!(schema.encode_shown(sample.as_bytes()).err(), None, "{sample}");
+            assert_eq!(schema.encode_shown(sample.as_bytes(), None).err(), None, "{sample}");
         }
     }
 }

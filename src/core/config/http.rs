@@ -313,21 +313,21 @@ impl ServerConfig {
             certificate: self.https().is_some_and(|https| https.certificate_listener.is_some()),
         }
     }
-}
 
-/// The TLS settings of the services that this node's console calls, where they name a store.
-#[must_use]
-pub fn console_stores(config: &ServerConfig) -> Vec<Tls> {
-    if !(config.http.page && config.roles.broker) {
-        return Vec::new();
+    /// The TLS settings of the services that this node's console calls, where they name a store.
+    #[must_use]
+    pub fn console_stores(&self) -> Vec<Tls> {
+        if !(self.http.page && self.roles.broker) {
+            return Vec::new();
+        }
+
+        let all = [
+            self.schema_registry().map(|registry| registry.tls),
+            Connect::of(&self.layers).ok().flatten().map(|connect| connect.tls),
+            oidc::Oidc::of(&self.layers).ok().flatten().map(|provider| provider.tls),
+        ];
+        all.into_iter().flatten().filter(|tls| tls.trusted.is_some() || tls.own.is_some()).collect()
     }
-
-    let all = [
-        config.schema_registry().map(|registry| registry.tls),
-        Connect::of(&config.layers).ok().flatten().map(|connect| connect.tls),
-        oidc::Oidc::of(&config.layers).ok().flatten().map(|provider| provider.tls),
-    ];
-    all.into_iter().flatten().filter(|tls| tls.trusted.is_some() || tls.own.is_some()).collect()
 }
 
 /// `listener` is the key of the address.

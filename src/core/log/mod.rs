@@ -66,14 +66,10 @@ pub use clean::{
 pub use dir::{
     LogDir, OffsetFile,
     flush_driver::{FlushDone, FlushDriver},
-    requests_in_io,
     shelf::ShelfMarks,
     state::{CleanEntry, DirState, FoundPartition, Leftover},
 };
-pub use dir::{
-    assigned::AssignedAt,
-    space::{Account, is_stray},
-};
+pub use dir::{assigned::AssignedAt, space::Account};
 pub use epochs::EpochEnd;
 pub use error::LogError;
 pub use files::FileCache;
@@ -87,14 +83,13 @@ pub use log::{
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, Limits as ReadLimits, ReadSlices},
     retention::{DeletionReason, Expired},
-    tiered::{AbortEntry, Span, read_retained},
+    tiered::{AbortEntry, Span},
     verified::Cursor,
 };
 pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,
-    replay::may_lack_batches_of,
     verification::{Origin, VerificationGuard},
 };
-pub use recovery::opening::{is_postponed, open_or_defer};
+pub use recovery::opening::open_or_defer;
 pub use segment::scan::Scanner;
 pub use settings::LogConfig;

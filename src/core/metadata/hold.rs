@@ -40,13 +40,6 @@ pub fn is_on(value: Option<&str>) -> bool {
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Whether a nearly full disk may purge deleted topics before they expire, unless the hold is on.
-#[must_use]
-pub fn purges_early(image: &Image) -> bool {
-    let key = "vltava.topic.undelete.purge.early";
-    is_on(image.configs().value(&ConfigResource::all_brokers(), key))
-}
-
 /// The record that turns the hold on.
 #[must_use]
 pub fn record() -> Record {
@@ -55,6 +48,13 @@ pub fn record() -> Record {
 }
 
 impl Image {
+    /// Whether a nearly full disk may purge deleted topics before they expire, unless the hold is on.
+    #[must_use]
+    pub fn purges_early(&self) -> bool {
+        let key = "vltava.topic.undelete.purge.early";
+        is_on(self.configs().value(&ConfigResource::all_brokers(), key))
+    }
+
     /// Whether automatic deletion is on hold.
     #[must_use]
     pub fn holds_deletion(&self) -> bool {

@@ -58,6 +58,17 @@ impl Validated {
         let (max_timestamp, records_count) = (header.max_timestamp, header.records_count);
         Self { batch, header, max_timestamp, records_count }
     }
+
+    /// A batch that was validated earlier, with the present as its append time if it has one.
+    #[must_use]
+    pub fn renew_append_time(self, rules: &Rules, context: ProduceContext) -> Self {
+        match rules.timestamp_type {
+            TimestampType::CreateTime => self,
+            TimestampType::LogAppendTime => {
+                restamped(&self.batch, self.header, rules, context, self.max_timestamp)
+            }
+        }
+    }
 }
 
 /// Checks the records field of one partition in a Produce request and makes of it the batch to
@@ -104,17 +115,6 @@ pub fn validate(
     }
     let target = how.or(rules.compression).unwrap_or_else(|| Compression::of(codec));
     rewritten(&section, &walk, target, rules, context)
-}
-
-/// A batch that was validated earlier, with the present as its append time if it has one.
-#[must_use]
-pub fn renew_append_time(batch: Validated, rules: &Rules, context: ProduceContext) -> Validated {
-    match rules.timestamp_type {
-        TimestampType::CreateTime => batch,
-        TimestampType::LogAppendTime => {
-            restamped(&batch.batch, batch.header, rules, context, batch.max_timestamp)
-        }
-    }
 }
 
 /// The header of the one batch that `records` is.

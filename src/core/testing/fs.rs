@@ -232,11 +232,11 @@ impl SimFs {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-/// The bytes that were read from the files of `fs` since the last call.
-pub fn take_bytes_read(fs: &SimFs) -> usize {
-    std::mem::take(&mut fs.state().bytes_read)
+    /// The bytes that were read from the files of this file system since the last call.
+    pub fn take_bytes_read(&self) -> usize {
+        std::mem::take(&mut self.state().bytes_read)
+    }
 }
 
 fn missing() -> io::Error {

@@ -61,7 +61,7 @@ impl<'a> Call<'a> {
             && self
                 .store
                 .compile(version)
-                .is_ok_and(|schema| names.any(|n| crate::schema::has_record_name(&schema, n)))
+                .is_ok_and(|schema| names.any(|n| schema.has_record_name(n)))
     }
 
     /// Logs that the user may not read `subject`, and says what they need.

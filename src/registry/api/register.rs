@@ -249,7 +249,7 @@ impl<'a> Call<'a> {
 
         let checks_defaults = new.is_normalized || new.config["validateFields"] == true;
         let checked = new.schema.check_strictly().and_then(|()| match checks_defaults {
-            true => crate::schema::check_defaults(&new.schema),
+            true => new.schema.check_defaults(),
             false => Ok(()),
         });
         checked.map_err(|why| {

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use vltava_registry::{document::Document, subject::escape};
 use vltava_schema::{
-    Schema, encode_shown_as,
+    Schema,
     frame::{Part, join, split_frame},
 };
 use vltava_search::{encoding::Encoding, export::one_line};
@@ -294,7 +294,7 @@ impl<'a> Encoder<'a> {
             ));
         }
         let Some(exact) = &field.exact else {
-            let payload = encode_shown_as(&schema, json.as_bytes(), field.message.as_deref());
+            let payload = schema.encode_shown(json.as_bytes(), field.message.as_deref());
             return Ok(join(id, &payload.map_err(|why| self.mismatch(id, &why))?));
         };
 
@@ -330,7 +330,7 @@ impl<'a> Encoder<'a> {
         if self.message.is_some() && schema.format_name() != "Protobuf" {
             return Err(format!("--{name}-message needs Protobuf, which schema {id} is not"));
         }
-        let payload = encode_shown_as(&schema, json.as_bytes(), self.message);
+        let payload = schema.encode_shown(json.as_bytes(), self.message);
         Ok(join(id, &payload.map_err(|why| self.mismatch(id, &why))?))
     }
 

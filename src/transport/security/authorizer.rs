@@ -87,12 +87,6 @@ pub fn for_member(node: &Arc<Authorizer>, user: &Principal, groups: &Groups) -> 
     Arc::new(own)
 }
 
-/// The groups that `authorizer` knows of `user`, if there are any.
-#[must_use]
-pub fn groups_of<'a>(authorizer: &'a Authorizer, user: &Principal) -> Option<&'a Groups> {
-    authorizer.member.as_ref().filter(|(member, _)| member == user).map(|(_, groups)| groups)
-}
-
 /// Whether a rule that allows `given` allows `wanted`, too. One that forbids implies nothing.
 fn implies(given: Operation, wanted: Operation) -> bool {
     use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
@@ -131,6 +125,12 @@ fn concerns(acl: &Acl, asker: Asker<'_>, groups: Option<&Groups>) -> bool {
 }
 
 impl Authorizer {
+    /// The groups that this authorizer knows of `user`, if there are any.
+    #[must_use]
+    pub fn groups_of(&self, user: &Principal) -> Option<&Groups> {
+        self.member.as_ref().filter(|(member, _)| member == user).map(|(_, groups)| groups)
+    }
+
     /// The authorizer that a server is to have; `None`: everybody may do everything.
     #[must_use]
     pub fn of(config: &ServerConfig) -> Option<Arc<Self>> {
@@ -171,7 +171,7 @@ impl Authorizer {
         if self.super_users.contains(asker.principal) {
             return Decision { allowed: true, why: Why::SuperUser };
         }
-        let groups = groups_of(self, asker.principal);
+        let groups = self.groups_of(asker.principal);
         let (mut allows, mut denies, mut any) = (None, None, false);
         let mut consider = |acl: &'a Arc<Acl>| {
             let fits = acl.operation == operation
@@ -226,7 +226,7 @@ impl Authorizer {
             let fits = move |acl: &&Arc<Acl>| {
                 acl.permission == permission
                     && (acl.operation == Operation::All || acl.operation == operation)
-                    && concerns(acl, asker, groups_of(self, asker.principal))
+                    && concerns(acl, asker, self.groups_of(asker.principal))
             };
             acls.of_kind(kind).filter(fits)
         };

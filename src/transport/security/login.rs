@@ -105,19 +105,19 @@ pub struct Exchange {
     groups: Groups,
 }
 
-/// Has `exchange` read the groups of a token from `groups_claim`.
-#[must_use]
-pub fn with_groups(exchange: Exchange, groups_claim: Option<Claim>) -> Exchange {
-    Exchange { groups_claim, ..exchange }
-}
-
-/// The groups of the user that `exchange` has authenticated.
-#[must_use]
-pub const fn groups_of(exchange: &Exchange) -> &Groups {
-    &exchange.groups
-}
-
 impl Exchange {
+    /// The groups of the user that this exchange has authenticated.
+    #[must_use]
+    pub const fn groups(&self) -> &Groups {
+        &self.groups
+    }
+
+    /// Has this exchange read the groups of a token from `groups_claim`.
+    #[must_use]
+    pub fn with_groups(self, groups_claim: Option<Claim>) -> Self {
+        Self { groups_claim, ..self }
+    }
+
     /// Nothing was said yet.
     #[must_use]
     pub fn new(mechanism: Mechanism) -> Self {

@@ -187,17 +187,11 @@ pub fn rate_of(
     limit_of(limits, what, user, client).map(|(_, rate)| rate)
 }
 
-/// Quotas that count controller mutations in a window of their own.
-#[must_use]
-pub fn with_mutation_window(window: Window, mutation_window: Window) -> Quotas {
-    Quotas { window, mutation_window, ..Quotas::default() }
-}
-
 impl Quotas {
-    /// Counts in samples of `window`.
+    /// Counts in samples of `window`, and controller mutations in those of `mutation_window`.
     #[must_use]
-    pub fn new(window: Window) -> Self {
-        with_mutation_window(window, window)
+    pub fn new(window: Window, mutation_window: Window) -> Self {
+        Self { window, mutation_window, ..Self::default() }
     }
 
     fn lock_meters(&self, of: &Sharing) -> MutexGuard<'_, BTreeMap<Sharing, Meter>> {

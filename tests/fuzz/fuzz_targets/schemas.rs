@@ -5,7 +5,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use vltava_schema::{Budget, Form, Format, Schema, Source, decode_short, diff};
+use vltava_schema::{Budget, Form, Format, Schema, Source, diff};
 
 fn compile(format: Format, text: &str) -> Result<Schema, String> {
     Schema::compile(format, &[Source { name: "a".into(), text: text.into() }])
@@ -25,14 +25,11 @@ fuzz_target!(|input: &[u8]| {
                 Err(why) => assert!(schema.check_strictly().is_err(), "{printed}: {why}"),
             }
         }
-        _ = (schema.check(record), schema.encode(record, None), schema.encode_shown(record));
-        let texts = [
-            schema.decode(record).ok(),
-            decode_short(&schema, record),
-            schema.to_json(record).ok(),
-        ];
+        _ = (schema.check(record), schema.encode(record, None), schema.encode_shown(record, None));
+        let texts =
+            [schema.decode(record).ok(), schema.decode_short(record), schema.to_json(record).ok()];
         for json in texts.into_iter().flatten() {
-            _ = schema.encode_shown(json.as_bytes());
+            _ = schema.encode_shown(json.as_bytes(), None);
             let again = compile(Format::Json, "true").unwrap().check(json.as_bytes());
             assert!(!again.is_err_and(|why| why.contains("expected")), "{json}");
         }

@@ -22,7 +22,8 @@ fn producers_may_return_after_a_heartbeat_without_a_lease() {
     node.table.brokers.set_lease(Mono(0));
     let produce = || {
         let records = Bytes::from(Batch::of(1, 10, node.now().wall_ms).bytes());
-        let done = slot.lock().produce(&records, true, 9, node.now(), &mut Scratch::default());
+        let done =
+            slot.lock().produce(&records, None, true, 9, node.now(), &mut Scratch::default());
         done.map(|receipt| receipt.last_offset).map_err(|refusal| refusal.code)
     };
 

@@ -167,7 +167,8 @@ fn a_follower_that_diverged_below_the_leaders_log_start_forgets_those_batches() 
     let (nodes, slots) = three(false);
     let ([a, b, _], [sa, sb, _]) = (&nodes, &slots);
     let batch = bytes::Bytes::from(Batch::of(4, 10, 1_000).by(7, 0, 0).bytes());
-    let send = || sa.lock().produce(&batch, false, 9, a.now(), &mut Default::default()).unwrap();
+    let send =
+        || sa.lock().produce(&batch, None, false, 9, a.now(), &mut Default::default()).unwrap();
     assert_eq!(send().base_offset, 0);
 
     learn(&nodes, &slots, &registration(2, 2));

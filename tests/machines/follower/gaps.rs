@@ -21,7 +21,7 @@ impl Leader {
     fn send(&self, producer: i64, sequence: i32) -> Result<Offset, ErrorCode> {
         let now = self.0.now();
         let records = Bytes::from(Batch::of(1, 10, now.wall_ms).by(producer, 0, sequence).bytes());
-        let done = self.1.lock().produce(&records, false, 11, now, &mut Scratch::default());
+        let done = self.1.lock().produce(&records, None, false, 11, now, &mut Scratch::default());
         done.map(|receipt| receipt.base_offset).map_err(|refusal| refusal.code)
     }
 }

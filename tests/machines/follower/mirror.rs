@@ -49,7 +49,7 @@ fn led_by(leader: i32, epoch: LeaderEpoch) -> PartitionRegistration {
 
 fn refusal(node: &Node, slot: &Slot) -> Option<ErrorCode> {
     let batch = Batch::of(1, 10, node.now().wall_ms).bytes().into();
-    let done = slot.lock().produce(&batch, true, 9, node.now(), &mut Default::default());
+    let done = slot.lock().produce(&batch, None, true, 9, node.now(), &mut Default::default());
     done.err().map(|refusal| refusal.code)
 }
 

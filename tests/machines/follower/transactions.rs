@@ -33,7 +33,7 @@ fn write(
     let batch = Batch::of(2, 10, node.now().wall_ms).by(PRODUCER.0, PRODUCER.1, sequence);
     let records = Bytes::from(batch.in_txn().bytes());
     let mut scratch = Scratch::default();
-    slot.lock().produce_in_txn(&records, guard, false, 11, node.now(), &mut scratch)
+    slot.lock().produce(&records, guard, false, 11, node.now(), &mut scratch)
 }
 
 fn refusal(done: Result<Receipt, Refusal>) -> ErrorCode {

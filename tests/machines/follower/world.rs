@@ -201,7 +201,7 @@ pub(crate) fn produce(node: &Node, slot: &Slot, count: usize, bytes: usize, valu
     batch.values = vec![vec![value; bytes]; count];
     let records = Bytes::from(batch.bytes());
     let mut scratch = vltava_app::record::Scratch::default();
-    let done = slot.lock().produce(&records, false, 9, node.now(), &mut scratch);
+    let done = slot.lock().produce(&records, None, false, 9, node.now(), &mut scratch);
     done.unwrap().last_offset
 }
 

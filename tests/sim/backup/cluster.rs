@@ -25,7 +25,6 @@ use vltava_app::{
             backup::cleanable_below,
             follower::{FetchedPartition, Followed, LeaderBounds},
             lead::FollowerRead,
-            restore::restore_pause,
         },
         table::Slot,
         upkeep_driver,
@@ -292,7 +291,7 @@ impl Cluster {
     fn fetch(&self, leader: &Slot, id: NodeId, follower: &Slot) -> bool {
         let (mut l, mut f, now) = (leader.lock(), follower.lock(), self.time.now());
         let asks =
-            f.leader_epoch() == l.leader_epoch() && !f.awaits_tier() && restore_pause(&f).is_none();
+            f.leader_epoch() == l.leader_epoch() && !f.awaits_tier() && f.restore_pause().is_none();
         let Some(at) = asks.then(|| f.next_fetch(now)).flatten() else { return false };
         let (fetch_offset, leader_epoch) = (at.offset, at.current_leader_epoch);
         let read = FollowerRead {

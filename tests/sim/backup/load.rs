@@ -60,9 +60,10 @@ async fn write(cluster: &Cluster, key: Key, make: impl FnOnce(i32) -> Bytes) -> 
                 let origin = Origin::Marker { transaction_version: 1 };
                 partition.append_own(&marker, epoch, origin, now).ok().map(drop)?;
             }
-            None => {
-                partition.produce(&batch, false, 11, now, &mut Scratch::default()).ok().map(drop)?
-            }
+            None => partition
+                .produce(&batch, None, false, 11, now, &mut Scratch::default())
+                .ok()
+                .map(drop)?,
         }
         (epoch, partition.log.log_end_offset())
     };
@@ -85,7 +86,7 @@ fn write_to_leader(cluster: &Cluster, batch: &Bytes) -> Option<Offset> {
     *cluster.lags_until.lock().unwrap() = now.mono.after_ms(cluster.below(400) as i64);
 
     let mut partition = slot.lock();
-    partition.produce(batch, false, 11, now, &mut Scratch::default()).ok()?;
+    partition.produce(batch, None, false, 11, now, &mut Scratch::default()).ok()?;
     acknowledge(&mut partition, now.mono).then(|| partition.log.log_end_offset())
 }
 
@@ -98,7 +99,14 @@ impl Load {
     pub fn append(&self, cluster: &Cluster, key: Key) {
         let batch = records::keyed_batch(self.value(), &[(cluster.below(12), false)], -1, -1, -1);
         let slot = cluster.leader(key).unwrap();
-        _ = slot.lock().produce(&batch, false, 11, cluster.time.now(), &mut Scratch::default());
+        _ = slot.lock().produce(
+            &batch,
+            None,
+            false,
+            11,
+            cluster.time.now(),
+            &mut Scratch::default(),
+        );
     }
 
     async fn transact(&self, cluster: &Cluster) {

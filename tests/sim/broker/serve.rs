@@ -1,12 +1,16 @@
 //! What a simulated broker answers to clients: batches that wait for replicas or the disk, reads.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::channel::oneshot;
 use vltava_app::{
-    base::{ErrorCode, Offset},
+    base::{ErrorCode, Now, Offset},
     replica::{
-        partition::{Committed, Isolation},
-        table::Acks,
+        partition::{Committed, Isolation, Receipt, Refusal, lead::Producer},
+        produce::Produced,
+        table::{Acks, ReplicaTable, Slot},
+        txn::VerificationGuard,
     },
 };
 
@@ -19,6 +23,30 @@ use crate::{
 
 /// A producer's batch waits this long for the other replicas.
 const PRODUCE_TIMEOUT_US: u64 = 1_500 * MS;
+
+/// Appends a batch as the Produce handler does, but validates a costly one at once.
+pub fn produce(
+    table: &ReplicaTable,
+    slot: &Arc<Slot>,
+    records: &Bytes,
+    guard: Option<VerificationGuard>,
+    acks: Acks,
+    api_version: i16,
+    now: Now,
+) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
+    let producer = Producer { guard, acks, api_version, may_skip_batches: true };
+    let mut flushes = Vec::new();
+    let mut verdict = None;
+    loop {
+        match table.produce(producer, slot, (records, verdict), now, &mut flushes)? {
+            Produced::Deferred(validation) => verdict = Some(validation.run()),
+            Produced::Appended(receipt, wait) => {
+                table.flush_all(flushes);
+                return Ok((receipt, wait));
+            }
+        }
+    }
+}
 
 /// A batch that waits for other replicas or the disk.
 pub struct Parked {
@@ -66,7 +94,7 @@ impl World {
         };
         let acks = if all { Acks::All } else { Acks::Leader };
         let now = life.table.clock.now();
-        match life.table.produce(&slot, &records, None, acks, 10, now) {
+        match produce(&life.table, &slot, &records, None, acks, 10, now) {
             Ok((receipt, Some(wait))) => {
                 let base = receipt.base_offset;
                 let parked = Parked { to, req, key, base, records, all, wait, deadline };

@@ -225,7 +225,7 @@ impl World {
             let result = Err(ErrorCode::UnknownTopicOrPartition);
             return self.send(Place::Broker(b), to, Message::ShareAcked { req, result });
         };
-        let done = partition.acknowledge(&member, acks, &settings, now);
+        let done = partition.acknowledge(&member, acks, &settings, now).map_err(|why| why.code);
         if leaves {
             partition.release(&member, &settings);
         }

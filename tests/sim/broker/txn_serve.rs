@@ -33,7 +33,7 @@ use vltava_app::{
 use crate::{
     broker::{
         machine::{Answer, Waiter},
-        serve::Parked,
+        serve::{Parked, produce},
     },
     net::{Key, Message, Place},
     plan::SECOND,
@@ -286,7 +286,7 @@ impl World {
                 let Some(life) = self.life(b) else { return };
                 let done = slot.and_then(|slot| {
                     let table = &life.table;
-                    let done = table.produce(&slot, records, guard, Acks::All, version, at.now);
+                    let done = produce(table, &slot, records, guard, Acks::All, version, at.now);
                     done.map_err(|refusal| refusal.code)
                 });
                 match done {

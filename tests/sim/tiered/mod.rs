@@ -201,7 +201,7 @@ impl World {
             let batch = Batch::of(1 + self.rng.below(3), self.rng.below(40), now.wall_ms)
                 .by(producer, 0, sequence);
             let batch = if producer < 2 { batch.in_txn() } else { batch }.bytes().into();
-            _ = p.produce(&batch, false, 11, now, &mut Scratch::default());
+            _ = p.produce(&batch, None, false, 11, now, &mut Scratch::default());
             batch
         };
         self.appended.push((end, bytes.len()));

@@ -6,33 +6,22 @@ use super::{offsets::calls::TxnWrite, records::Record};
 use crate::{
     base::ErrorCode,
     coordinator::runtime::codec::fill,
-    metadata::features::METADATA_VERSION_MAX,
     record::{BatchBuilder, Compression, control::EndTxnMarker},
 };
 
-/// One uncompressed batch of `records`, all stamped `now_ms`.
+/// How a shard writes its records.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Encoding {
+    /// Selects the record versions.
+    pub(crate) metadata_version: i16,
+    pub(crate) compression: Compression,
+}
+
+/// One batch of `records`, all stamped `now_ms`.
 ///
 /// # Errors
 /// `UnknownServerError` if a name is too long for the format, `RecordListTooLarge` beyond 2 GiB.
-pub fn encode(records: &[Record], now_ms: i64) -> Result<Bytes, ErrorCode> {
-    encode_as(records, Encoding::NEWEST, now_ms)
-}
-
-/// How a shard writes its records.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Encoding {
-    /// Selects the record versions.
-    pub(super) metadata_version: i16,
-    pub(super) compression: Compression,
-}
-
-impl Encoding {
-    const NEWEST: Self =
-        Self { metadata_version: METADATA_VERSION_MAX, compression: Compression::None };
-}
-
-/// As [`encode`], with the broker's encoding.
-pub(super) fn encode_as(
+pub(crate) fn encode(
     records: &[Record],
     encoding: Encoding,
     now_ms: i64,
@@ -45,12 +34,7 @@ pub(super) fn encode_as(
 ///
 /// # Errors
 /// As [`encode`].
-pub fn encode_in_txn(write: &TxnWrite, now_ms: i64) -> Result<Bytes, ErrorCode> {
-    encode_in_txn_as(write, Encoding::NEWEST, now_ms)
-}
-
-/// As [`encode_in_txn`], with the broker's encoding.
-pub(super) fn encode_in_txn_as(
+pub(super) fn encode_in_txn(
     write: &TxnWrite,
     encoding: Encoding,
     now_ms: i64,

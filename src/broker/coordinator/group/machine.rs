@@ -2,7 +2,7 @@
 //! wakes for its deadlines. Synchronous.
 
 use super::{
-    batches::{Encoding, encode_as, encode_in_txn_as},
+    batches::{Encoding, encode, encode_in_txn},
     calls::{Call, Effect, Reply},
     records::Record,
     shard::{Shard, finish},
@@ -116,10 +116,10 @@ impl Machine for Shard {
         match effect {
             Effect::Reply { token, reply } => Job::Reply(token, reply),
             Effect::Append { ticket, records } => {
-                Job::Append(ticket, encode_as(&records, encoding, now.wall_ms), Origin::Group(None))
+                Job::Append(ticket, encode(&records, encoding, now.wall_ms), Origin::Group(None))
             }
             Effect::AppendInTxn { ticket, write } => {
-                Job::Append(ticket, encode_in_txn_as(&write, encoding, now.wall_ms), write.origin())
+                Job::Append(ticket, encode_in_txn(&write, encoding, now.wall_ms), write.origin())
             }
             effect => Job::Own(effect),
         }

@@ -90,17 +90,15 @@ impl GroupStanding {
 
     /// Committed offsets by topic and partition, as readers see them.
     pub fn committed(&self) -> impl Iterator<Item = (&Arc<str>, PartitionId, Offset)> {
-        committed_by_id(self).map(|(topic, _, partition, offset)| (topic, partition, offset))
+        self.committed_by_id().map(|(topic, _, partition, offset)| (topic, partition, offset))
     }
-}
 
-/// As [`GroupStanding::committed`], each with the id of the topic that it was committed to. That is
-/// zero if it is unknown.
-pub fn committed_by_id(
-    group: &GroupStanding,
-) -> impl Iterator<Item = (&Arc<str>, Uuid, PartitionId, Offset)> {
-    let live = group.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
-    live.map(|((topic, partition), at)| (topic, at.topic_id, *partition, at.offset))
+    /// As [`GroupStanding::committed`], each with the id of the topic that it was committed to. That is
+    /// zero if it is unknown.
+    pub fn committed_by_id(&self) -> impl Iterator<Item = (&Arc<str>, Uuid, PartitionId, Offset)> {
+        let live = self.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
+        live.map(|((topic, partition), at)| (topic, at.topic_id, *partition, at.offset))
+    }
 }
 
 impl GroupStanding {

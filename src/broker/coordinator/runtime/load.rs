@@ -243,7 +243,11 @@ mod tests {
     fn a_shard_that_minds_what_is_not_committed_is_loaded_without_waiting() {
         let shard = Shard::new(Arc::new(Settings::default()));
         let tombstone = Record::Group { group: "g".into(), value: None };
-        let bytes = batches::encode(&[tombstone], 0).unwrap();
+        let encoding = batches::Encoding {
+            metadata_version: crate::metadata::features::METADATA_VERSION_MAX,
+            compression: crate::record::Compression::None,
+        };
+        let bytes = batches::encode(&[tombstone], encoding, 0).unwrap();
         let mut load = Load::new(shard, Bounds { start: 0, end: 1 });
         load.chunk(&Chunk { bytes, high_watermark: 0 }, NOW).unwrap();
         assert_eq!(load.next(), LoadStep::Done);

@@ -95,36 +95,9 @@ impl Host for TxnHost {
     }
 }
 
-/// As [`Transactions::start`]. With `search`, it also finds markers that Apache Kafka skipped.
-#[must_use]
-pub fn start_with_search(
-    log: Arc<dyn ShardLog>,
-    broker: Arc<dyn TxnBroker>,
-    search: Option<Arc<dyn MarkerSearch>>,
-    clock: Arc<dyn Clock>,
-    settings: TxnSettings,
-) -> Transactions {
-    let (markers, pieces) = mpsc::unbounded_channel();
-    let partitions = settings.partitions;
-    let load_buffer_bytes = settings.load_buffer_bytes;
-    let host = TxnHost {
-        broker,
-        search,
-        settings: Arc::new(settings),
-        transaction_version: AtomicI16::new(0),
-        as_of: AtomicI64::new(0),
-        loads: AtomicU64::new(0),
-        markers,
-        gate: SharedGate::default(),
-    };
-
-    let shell = Shell::around(host, log, clock, partitions, load_buffer_bytes, |_, _| None);
-    shell.spawn(markers_driver::run(shell.clone(), pieces));
-    shell
-}
-
 impl Transactions {
-    /// Starts without any partition, with the timer and the task that writes markers.
+    /// Starts without any partition, with the timer and the task that writes markers. With
+    /// `search`, it also finds markers that Apache Kafka skipped.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -132,10 +105,27 @@ impl Transactions {
     pub fn start(
         log: Arc<dyn ShardLog>,
         broker: Arc<dyn TxnBroker>,
+        search: Option<Arc<dyn MarkerSearch>>,
         clock: Arc<dyn Clock>,
         settings: TxnSettings,
     ) -> Self {
-        start_with_search(log, broker, None, clock, settings)
+        let (markers, pieces) = mpsc::unbounded_channel();
+        let partitions = settings.partitions;
+        let load_buffer_bytes = settings.load_buffer_bytes;
+        let host = TxnHost {
+            broker,
+            search,
+            settings: Arc::new(settings),
+            transaction_version: AtomicI16::new(0),
+            as_of: AtomicI64::new(0),
+            loads: AtomicU64::new(0),
+            markers,
+            gate: SharedGate::default(),
+        };
+
+        let shell = Shell::around(host, log, clock, partitions, load_buffer_bytes, |_, _| None);
+        shell.spawn(markers_driver::run(shell.clone(), pieces));
+        shell
     }
 
     /// The finalized level of `transaction.version`: how the log is written, and how transactions are

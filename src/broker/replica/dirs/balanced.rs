@@ -11,10 +11,7 @@ use crate::{
         management::{Goal, ReplicaMove},
     },
     replica::{
-        fetcher::plan::Key,
-        partition::{Partition, restore::restore_pause},
-        publish::Published,
-        quota::Quota,
+        fetcher::plan::Key, partition::Partition, publish::Published, quota::Quota,
         table::ReplicaTable,
     },
 };
@@ -123,7 +120,7 @@ impl ReplicaTable {
             self.tiered.hurry(key);
             return Some(TIER_PAUSE);
         }
-        if let Some(why) = restore_pause(partition) {
+        if let Some(why) = partition.restore_pause() {
             let partition = partition.log.topic_partition();
             tracing::warn!(%partition, "Pausing the replication of restored records: {why}");
             return Some(SPACE_PAUSE);

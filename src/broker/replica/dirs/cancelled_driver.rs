@@ -16,7 +16,6 @@ use crate::{
     base::{Offset, TopicPartition, Uuid},
     log::{
         Log, LogError,
-        dir::future,
         gate::Reason,
         integrity::{
             Interrupted, LogAccess,
@@ -120,9 +119,9 @@ impl ReplicaTable {
             let due = self.clock.now().mono.after_ms(delete_delay_ms);
             self.dirs()[dir].log_dir.run(move || {
                 let Some(reason) = reason else {
-                    return future::keep_set_aside(&log_dir, &id, unique);
+                    return log_dir.keep_set_aside(&id, unique);
                 };
-                if let Err(e) = future::drop_set_aside(&log_dir, &id, unique, reason, due) {
+                if let Err(e) = log_dir.drop_set_aside(&id, unique, reason, due) {
                     tracing::warn!(partition = %id, "Failed to delete the future replica: {e}");
                 }
             });

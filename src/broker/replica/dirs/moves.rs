@@ -21,7 +21,6 @@ use crate::{
     base::{ErrorCode, Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::FileSlice},
     log::{
         Log, LogError,
-        dir::future,
         gate::Reason,
         integrity::read_back::{Progress, ReadBack},
     },
@@ -236,7 +235,7 @@ impl Partition {
         if copy.log_end_offset() > end {
             copy.truncate(end, Reason::FutureReplica, now)?;
         }
-        future::follow_start(copy, &mut self.log, now)?;
+        copy.follow_start(&mut self.log, now)?;
         let from = copy.log_end_offset();
         if from >= end {
             return Ok(Missing::Nothing);
@@ -375,7 +374,7 @@ impl ReplicaTable {
         target.run(move || {
             let mut log = copy.lock();
             log.close_files();
-            if let Err(e) = future::set_aside(&dir, &id, unique) {
+            if let Err(e) = dir.set_aside(&id, unique) {
                 tracing::warn!(partition = %id, "Failed to rename the future replica: {e}");
             }
         });

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, Offset, mutant},
-    log::{Cursor, Origin, VerificationGuard, is_postponed},
+    log::{Cursor, Origin, VerificationGuard},
     metadata::PartitionRegistration,
     record::{BatchHeader, ProduceContext, Scratch, TimestampType, Validated, validate},
     replica::{settings::Writers, table::Acks},
@@ -19,13 +19,15 @@ use crate::{
 
 /// The sender of a batch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Producer {
+pub struct Producer {
     /// The transaction coordinator's verification, for a batch that begins a transaction.
-    pub(crate) guard: Option<VerificationGuard>,
-    pub(crate) acks: Acks,
-    pub(crate) api_version: i16,
+    pub guard: Option<VerificationGuard>,
+    /// What the response waits for.
+    pub acks: Acks,
+    /// The version of the Produce request.
+    pub api_version: i16,
     /// Whether the client needs the grace period of [`Gaps`].
-    pub(crate) may_skip_batches: bool,
+    pub may_skip_batches: bool,
 }
 
 /// What a follower asks of one partition.
@@ -103,7 +105,7 @@ impl Partition {
             }
         }
         if let Role::Leader(leader) = &mut self.role
-            && is_postponed(&self.log)
+            && self.log.is_postponed()
         {
             leader.await_log_end();
         }
@@ -159,27 +161,13 @@ impl Partition {
         Ok(())
     }
 
-    /// Appends what a client sent.
+    /// Appends what a client sent. `guard` is the transaction coordinator's verification, for a
+    /// batch that begins a transaction here.
     ///
     /// # Errors
-    /// What the client is told; nothing was written.
+    /// What the client is told; nothing was written. `InvalidTxnState` if the batch would begin a
+    /// transaction without a guard.
     pub fn produce(
-        &mut self,
-        records: &Bytes,
-        acks_all: bool,
-        api_version: i16,
-        now: Now,
-        scratch: &mut Scratch,
-    ) -> Result<Receipt, Refusal> {
-        self.produce_in_txn(records, None, acks_all, api_version, now, scratch)
-    }
-
-    /// As [`Partition::produce`], with the word of the transaction's coordinator for a batch that
-    /// begins a transaction here.
-    ///
-    /// # Errors
-    /// As there; `InvalidTxnState` if the batch would begin a transaction without that word.
-    pub fn produce_in_txn(
         &mut self,
         records: &Bytes,
         guard: Option<VerificationGuard>,
@@ -352,7 +340,7 @@ impl Partition {
         leader.required_start = required_start;
         leader.is_leaving = self.brokers.handovers.is_leaving();
         let end = self.log.log_end_offset();
-        if leader.awaits_log_end() && !is_postponed(&self.log) {
+        if leader.awaits_log_end() && !self.log.is_postponed() {
             leader.learn_log_end(end);
         }
         let durable = self.settings.durable() && !mutant(Mutant::AckBeforeSync);

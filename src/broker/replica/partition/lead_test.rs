@@ -170,7 +170,8 @@ fn a_producer_whose_last_batch_may_be_corrupt_waits_for_the_repair() {
 
     let mut produce = |batch: Batch, seconds| {
         let now = Now { mono: Mono(0).after(Duration::from_secs(seconds)), wall_ms: 0 };
-        let done = partition.produce(&batch.bytes().into(), true, 11, now, &mut Default::default());
+        let done =
+            partition.produce(&batch.bytes().into(), None, true, 11, now, &mut Default::default());
         done.map(|receipt| receipt.base_offset).map_err(|refusal| refusal.code)
     };
     assert_eq!(produce(Batch::of(2, 10, 0).by(7, 0, 0), 1), Err(ErrorCode::KafkaStorageError));

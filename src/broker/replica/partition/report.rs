@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Partition;
 use crate::{
     base::{Now, Offset, Uuid},
-    log::{LogDir, LogError, integrity::deleted_epoch},
+    log::{LogDir, LogError},
     pb::controller as pb,
     replica::{
         succession::Cause,
@@ -53,7 +53,7 @@ impl Partition {
             intact_end,
             log_end: self.log.log_end_offset().max(self.log.log_start_offset()),
             high_watermark: self.high_watermark,
-            deleted_epoch: deleted_epoch(&self.log),
+            deleted_epoch: self.log.deleted_epoch(),
             leader_is_short: self.report_reason == Some(ReportReason::ShortLeader),
         })
     }

@@ -66,20 +66,20 @@ pub(crate) fn available_bytes(space: Space, usable_before: u64) -> u64 {
     }
 }
 
-/// Why `partition` must not copy the restored records that it still lacks.
-#[must_use]
-pub fn restore_pause(partition: &Partition) -> Option<LowSpace> {
-    let restored = partition.backup.as_ref().map(|backup| backup.restored).unwrap_or_default();
-    let old_backup = partition.any_head().filter(|head| head.is_restoring);
-    let end = old_backup.map_or(restored.end, |head| head.end());
-    if partition.log.log_end_offset() >= end {
-        return None;
+impl Partition {
+    /// Why this partition must not copy the restored records that it still lacks.
+    #[must_use]
+    pub fn restore_pause(&self) -> Option<LowSpace> {
+        let restored = self.backup.as_ref().map(|backup| backup.restored).unwrap_or_default();
+        let old_backup = self.any_head().filter(|head| head.is_restoring);
+        let end = old_backup.map_or(restored.end, |head| head.end());
+        if self.log.log_end_offset() >= end {
+            return None;
+        }
+
+        self.low_space(if self.follows().is_some() { 1 } else { restored.rejected_bytes })
     }
 
-    partition.low_space(if partition.follows().is_some() { 1 } else { restored.rejected_bytes })
-}
-
-impl Partition {
     /// Records the free space once, if this replica is being restored.
     pub(super) fn note_restore_space(&mut self) {
         if self.load().is_none() && !self.any_head().is_some_and(|head| head.is_restoring) {
@@ -107,8 +107,8 @@ impl Partition {
         })
     }
 
-    /// Checks that the leader may append `bytes` of restored records. If not, [`restore_pause`]
-    /// holds until they fit, so that they are not downloaded again and again.
+    /// Checks that the leader may append `bytes` of restored records. If not,
+    /// [`Self::restore_pause`] holds until they fit, so that they are not downloaded again and again.
     pub(crate) fn admit_restored(&mut self, bytes: u64) -> Result<(), LowSpace> {
         let low = self.low_space(bytes);
         let restored = &mut self.backup.get_or_insert_default().restored;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Isolation, Partition, Refusal, Role};
 use crate::{
     base::{ErrorCode, Now},
-    log::{CorruptRange, may_lack_batches_of},
+    log::CorruptRange,
     record::BatchHeader,
 };
 
@@ -44,7 +44,7 @@ impl Partition {
     ) -> Result<(), Refusal> {
         let must_wait = batch.has_producer_id()
             && self.gaps.is_elected_within(REPAIR_WAIT, now.mono)
-            && may_lack_batches_of(&mut self.log, batch.producer_id, now)?
+            && self.log.may_lack_batches_of(batch.producer_id, now)?
             && self.is_repairable();
         if !must_wait {
             return Ok(());

@@ -187,7 +187,7 @@ impl Fetch {
         }
         let mut shard = table.sessions.route(ask.session, entropy);
         let mut context =
-            shard.begin_under(ask.terms(), ask.session, wanted, forgotten, now.mono, entropy)?;
+            shard.begin(ask.terms(), ask.session, wanted, forgotten, now.mono, entropy)?;
         drop(shard);
         let parts = take(&mut context.looks).into_iter().map(Part::new).collect();
         Ok(Self { ask, context, parts, sweep: Sweep::first(), began: now.mono, is_due: false })
@@ -206,7 +206,7 @@ impl Fetch {
             session.epoch = FINAL_EPOCH;
         }
         let (now, mut shard) = (table.clock.now().mono, table.sessions.route(session, 0));
-        Ok(shard.begin_under(ask.terms(), session, wanted, forgotten, now, 0)?.session_id)
+        Ok(shard.begin(ask.terms(), session, wanted, forgotten, now, 0)?.session_id)
     }
 
     /// Bytes of records that the response has.

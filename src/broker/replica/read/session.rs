@@ -211,18 +211,7 @@ impl FetchSessions {
     /// # Errors
     /// `FetchSessionIdNotFound`, `InvalidFetchSessionEpoch`, `FetchSessionTopicIdError`: errors of
     /// the whole request; the client begins anew.
-    pub fn begin(
-        &mut self,
-        ask: SessionAsk,
-        wanted: Vec<PartitionFetch>,
-        forgotten: Vec<PartitionFetch>,
-        now: Mono,
-        entropy: u64,
-    ) -> Result<FetchContext, ErrorCode> {
-        self.begin_under(Terms::default(), ask, wanted, forgotten, now, entropy)
-    }
-
-    pub(super) fn begin_under(
+    pub(super) fn begin(
         &mut self,
         terms: Terms,
         ask: SessionAsk,

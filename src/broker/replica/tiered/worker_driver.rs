@@ -17,7 +17,7 @@ use crate::{
     net::bucket::StoreError,
     pb::tier::Epoch,
     replica::partition::Partition,
-    tier::{Edit, NotOwner, Tier, TierError, adopt, hold::Hold, names::Folder, newest_after},
+    tier::{Edit, NotOwner, Tier, TierError, adopt, hold::Hold, names::Folder},
 };
 
 /// A committed head reaches its leader within these pauses.
@@ -190,7 +190,7 @@ impl Worker<'_> {
     async fn find(&self, view: &View, head: &Head, folder: &Folder) -> Result<Head, TierError> {
         // A recovery gives a partition without a head one that starts at 0.
         let known = |end| (end > 0 || head.has_segments()).then_some(head.start..end);
-        let found = |end| newest_after(self.tier, folder, known(end), head);
+        let found = |end| self.tier.newest_after(folder, known(end), head);
         let mut newest = found(head.start).await.map_err(text)?;
         let end = newest.found.as_ref().map_or(head.start, |(found, ..)| found.end());
         // Otherwise what ends below the local log has expired since.

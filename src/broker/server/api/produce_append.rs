@@ -208,7 +208,7 @@ impl Appends {
         let producer = Producer { guard, ..self.producer };
         let batch = (records, self.verdict.take());
         let now = run.now(producer.acks);
-        match run.broker.replicas.produce_for(producer, &slot, batch, now, &mut run.flushes)? {
+        match run.broker.replicas.produce(producer, &slot, batch, now, &mut run.flushes)? {
             Produced::Deferred(validation) => Ok(Err(Pause::Validation(validation))),
             Produced::Appended(receipt, wait) => {
                 self.waits.extend(wait.map(|wait| (topic, partition, slot, wait)));

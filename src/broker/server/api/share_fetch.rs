@@ -301,7 +301,7 @@ fn acknowledge<'a>(
             exists => terms.read(batches).map_err(Rejection::from).and_then(|acks| {
                 exists?;
                 let some = !acks.is_empty();
-                some.then(|| broker.share.acknowledge_or_explain(session, key, &acks)).transpose()
+                some.then(|| broker.share.acknowledge(session, key, &acks)).transpose()
             }),
         };
         (key, begun)

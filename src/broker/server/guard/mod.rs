@@ -29,7 +29,7 @@ use crate::{
     },
     security::{
         audit,
-        authorizer::{Asker, Authorizer, Decision, groups_of},
+        authorizer::{Asker, Authorizer, Decision},
         groups::Groups,
     },
     server::{
@@ -133,7 +133,7 @@ impl Access {
 
     /// Those of the caller's token, if it has any.
     pub(crate) fn groups(&self) -> Option<&Groups> {
-        groups_of(&self.authorizer, &self.principal)
+        self.authorizer.groups_of(&self.principal)
     }
 
     /// Changes with anything that a decision depends on.

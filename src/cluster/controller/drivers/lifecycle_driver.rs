@@ -257,12 +257,12 @@ impl BrokerLifecycle {
             let _ = task.await;
         }
     }
-}
 
-/// Follows the handovers that the controller asks for. It repeats those that a reader misses.
-#[must_use]
-pub fn wanted_leaders(lifecycle: &BrokerLifecycle) -> watch::Receiver<Vec<pb::WantedLeader>> {
-    lifecycle.wanted_leaders.clone()
+    /// Follows the handovers that the controller asks for. It repeats those that a reader misses.
+    #[must_use]
+    pub fn wanted_leaders(&self) -> watch::Receiver<Vec<pb::WantedLeader>> {
+        self.wanted_leaders.clone()
+    }
 }
 
 impl Drop for BrokerLifecycle {

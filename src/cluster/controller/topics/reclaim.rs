@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::{
     base::{Uuid, ports::Space, space::choose},
     controller::turn::{Turn, uuid_of},
-    metadata::{hold::purges_early, management::ManagementRecord},
+    metadata::management::ManagementRecord,
     pb::controller as pb,
 };
 
@@ -25,7 +25,7 @@ struct Candidate {
 impl Turn<'_> {
     /// Purges deleted topics for those of one broker's `dirs` that are nearly full.
     pub(in crate::controller) fn reclaim(&mut self, dirs: &[pb::DirUsage]) {
-        if self.image().holds_deletion() || !purges_early(self.image()) {
+        if self.image().holds_deletion() || !self.image().purges_early() {
             return;
         }
         let mut by_file_system = BTreeMap::<_, Vec<_>>::new();

@@ -132,13 +132,9 @@ impl FlushDriver {
         true
     }
 
-    /// Asks for `ticket` to be synced. Does not wait.
-    pub fn submit(&self, ticket: FlushTicket, done: FlushDone) {
-        self.submit_all(vec![(ticket, done)]);
-    }
-
-    /// As [`FlushDriver::submit`], so that one commit of the journal serves them all.
-    pub fn submit_all(&self, requests: Vec<(FlushTicket, FlushDone)>) {
+    /// Asks for the tickets to be synced, so that one commit of the journal serves them all.
+    /// Does not wait.
+    pub fn submit(&self, requests: Vec<(FlushTicket, FlushDone)>) {
         let mut queue = self.shared.lock();
         let (was_idle, before) = (queue.journaled.is_empty(), queue.order.len());
         for (ticket, done) in requests {
@@ -380,7 +376,7 @@ mod tests {
             append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
             let (ticket, send) = (log.flush_ticket().unwrap().unwrap(), send.clone());
             let done = move |outcome: Result<_, _>| _ = send.send(outcome.is_ok());
-            driver.submit(ticket, Box::new(done));
+            driver.submit(vec![(ticket, Box::new(done))]);
             log
         };
         ((first..first + 3).map(log).collect(), receive)
@@ -439,7 +435,7 @@ mod tests {
             append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
             let (ticket, send) = (log.flush_ticket().unwrap().unwrap(), send.clone());
             let done = move |outcome| _ = send.send((n, outcome));
-            driver.submit(ticket, Box::new(done));
+            driver.submit(vec![(ticket, Box::new(done))]);
         }
         drop(driver);
         let mut answers: Vec<_> = receive.try_iter().map(|(n, r)| (n, r.unwrap())).collect();

@@ -35,6 +35,7 @@ use std::{
     },
 };
 
+pub use self::opener::Opener;
 use self::{
     future::Futures,
     held::Holds,
@@ -46,7 +47,6 @@ use self::{
     stall::{Monitor, MonitoredFs},
     state::{CleanEntry, DirState, Leftover},
 };
-pub use self::{opener::Opener, stall::requests_in_io};
 use super::{
     checkpoint::{self, CHECKPOINT_BYTES_MAX},
     error::{LogError, is_full, is_missing},

@@ -126,7 +126,7 @@ impl Log {
         }
         // As in Kafka's epoch file, the epoch of deleted records begins at the log start offset.
         if acknowledged == self.log_start {
-            last_epoch = deleted_epoch(self).map(|epoch| (epoch, acknowledged));
+            last_epoch = self.deleted_epoch().map(|epoch| (epoch, acknowledged));
         }
 
         self.integrity.recorded_end = acknowledged;
@@ -148,6 +148,13 @@ impl Log {
             compact: self.config.compact,
             preallocate: self.config.preallocate,
         })
+    }
+
+    /// A leader epoch that the committed records had reached at the log start offset.
+    #[must_use]
+    pub fn deleted_epoch(&self) -> Option<LeaderEpoch> {
+        let (epoch, offset) = self.integrity.committed_epoch?;
+        (offset <= self.log_start).then_some(epoch)
     }
 }
 
@@ -393,13 +400,6 @@ impl Manifest {
         };
         (LogInit { tp: tp.clone(), topic_id, config, log_start, first_dirty, recovery }, expected)
     }
-}
-
-/// A leader epoch that the committed records had reached at the log start offset.
-#[must_use]
-pub fn deleted_epoch(log: &Log) -> Option<LeaderEpoch> {
-    let (epoch, offset) = log.integrity.committed_epoch?;
-    (offset <= log.log_start).then_some(epoch)
 }
 
 /// What `manifest` knows of the segments of `tp` in the topic with this id.

@@ -30,7 +30,7 @@ fn a_log_that_has_lost_files_is_loaded_once_the_disk_has_space() {
         fs.fail_always(Op::Create, "t-0", io::ErrorKind::StorageFull);
 
         let log = start(&fs, &small());
-        assert!(crate::log::is_postponed(&log.borrow()));
+        assert!(log.borrow().is_postponed());
         assert_eq!(log.borrow().log_end_offset(), good.borrow().log_end_offset());
         assert!(matches!(log.borrow_mut().latest_epoch(at(0)), Err(LogError::Full(_))));
         assert!(log.borrow_mut().close_clean(at(0)).is_err(), "the next start must recover it");

@@ -70,7 +70,7 @@ mod taint_test;
 mod watermark;
 
 pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};
-pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, deleted_epoch, outline};
+pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, outline};
 pub use offline::scrub_offline;
 pub use outline::Outline;
 pub use peer::{PeerRead, Peers, digest, read_for_peer};

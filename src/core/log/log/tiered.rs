@@ -33,33 +33,33 @@ pub struct Span {
 /// An aborted transaction: its producer id, first offset, marker, and the last stable offset then.
 pub type AbortEntry = [i64; 4];
 
-/// As [`Log::read_if`] with at least one batch, but also below the log start while the segment is
-/// there. A backup has the log as of its cut, which a DeleteRecords may follow.
-///
-/// # Errors
-/// As there.
-pub fn read_retained(
-    log: &mut Log,
-    may_wait: bool,
-    offsets: std::ops::Range<Offset>,
-    max_bytes: usize,
-    now: Now,
-) -> Result<super::read::ReadSlices, LogError> {
-    log.dir.check()?;
-    log.load(now)?;
-    let first = log.segments.first().map_or(log.log_start, |segment| segment.base);
-    if !(first.min(log.log_start)..=log.end).contains(&offsets.start) {
-        return Err(log.out_of_range(offsets.start));
-    }
-    log.read_stored(
-        offsets.start,
-        super::read::Limits::new(offsets.end, max_bytes, true, may_wait),
-        &mut super::verified::Cursor::default(),
-        now,
-    )
-}
-
 impl Log {
+    /// As [`Log::read_if`] with at least one batch, but also below the log start while the segment is
+    /// there. A backup has the log as of its cut, which a DeleteRecords may follow.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn read_retained(
+        &mut self,
+        may_wait: bool,
+        offsets: std::ops::Range<Offset>,
+        max_bytes: usize,
+        now: Now,
+    ) -> Result<super::read::ReadSlices, LogError> {
+        self.dir.check()?;
+        self.load(now)?;
+        let first = self.segments.first().map_or(self.log_start, |segment| segment.base);
+        if !(first.min(self.log_start)..=self.end).contains(&offsets.start) {
+            return Err(self.out_of_range(offsets.start));
+        }
+        self.read_stored(
+            offsets.start,
+            super::read::Limits::new(offsets.end, max_bytes, true, may_wait),
+            &mut super::verified::Cursor::default(),
+            now,
+        )
+    }
+
     /// The segments that have offsets from `from` on.
     ///
     /// # Errors

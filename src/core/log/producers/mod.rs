@@ -20,7 +20,7 @@ use crate::{
     record::BatchHeader,
 };
 pub(super) use marker::Marker;
-pub use skipped::{TxnDecision, lacks_marker};
+pub use skipped::TxnDecision;
 pub use tracker::ProducerTracker;
 
 /// A batch that was appended.

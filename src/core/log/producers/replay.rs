@@ -13,24 +13,24 @@ use crate::{
     record::BatchHeader,
 };
 
-/// Whether the producer's last batch may lie in a corrupt range, so that its retry would be appended
-/// again.
-///
-/// # Errors
-/// `Io` or `Offline` if the log must first be loaded.
-pub fn may_lack_batches_of(log: &mut Log, producer_id: i64, now: Now) -> Result<bool, LogError> {
-    log.load(now)?;
-    if !log.producers.has_seen_holes {
-        return Ok(false);
+impl Log {
+    /// Whether the producer's last batch may lie in a corrupt range, so that its retry would be appended
+    /// again.
+    ///
+    /// # Errors
+    /// `Io` or `Offline` if the log must first be loaded.
+    pub fn may_lack_batches_of(&mut self, producer_id: i64, now: Now) -> Result<bool, LogError> {
+        self.load(now)?;
+        if !self.producers.has_seen_holes {
+            return Ok(false);
+        }
+
+        let known = self.producers.get(producer_id).and_then(|entry| entry.batches().last());
+        let known_end = known.map_or(0, |batch| batch.last_offset + 1);
+        let mut holes = self.segments.iter().flat_map(Segment::holes);
+        Ok(holes.any(|hole| hole.taint == Taint::Producers && hole.offsets.end > known_end))
     }
 
-    let known = log.producers.get(producer_id).and_then(|entry| entry.batches().last());
-    let known_end = known.map_or(0, |batch| batch.last_offset + 1);
-    let mut holes = log.segments.iter().flat_map(Segment::holes);
-    Ok(holes.any(|hole| hole.taint == Taint::Producers && hole.offsets.end > known_end))
-}
-
-impl Log {
     /// From where snapshots count. In a tiered log the records below its start still exist, and the
     /// snapshot at its first segment stands for their producers.
     fn producers_start(&self) -> Offset {

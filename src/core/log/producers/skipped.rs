@@ -39,37 +39,37 @@ enum LastMarker {
     Unknown,
 }
 
-/// Whether the log proves that the producer's open transaction is the one that `decision` ended.
-///
-/// # Errors
-/// `Io` or `Offline`.
-pub fn lacks_marker(log: &mut Log, decision: TxnDecision, now: Now) -> Result<bool, LogError> {
-    log.load(now)?;
-    let entry = log.producers.get(decision.producer_id);
-    let entry = entry.filter(|entry| entry.epoch <= decision.producer_epoch);
-    let Some(first) = entry.and_then(|entry| entry.txn_first_offset) else { return Ok(false) };
-
-    // A committed transaction wrote to its partitions. An aborted one may not have, and then
-    // the next one began here under a later leader: the partition had none in between.
-    let leader_epoch = log.epochs.epoch_at(first);
-    let mut end = first;
-    while end > 0 {
-        let Some(at) = log.segment_at(end - 1) else { return Ok(false) };
-        let start = log.segments[at].base.max(end - SEARCH_STEP);
-        match log.last_marker(at, start..end, decision.producer_id)? {
-            LastMarker::Found(marker) => {
-                let is_same_leader = leader_epoch == Some(marker.partition_leader_epoch);
-                let is_older = marker.max_timestamp < decision.time_ms;
-                return Ok(is_older && (decision.commit || is_same_leader));
-            }
-            LastMarker::Absent => end = start,
-            LastMarker::Unknown => return Ok(false),
-        }
-    }
-    Ok(decision.commit || leader_epoch == Some(0))
-}
-
 impl Log {
+    /// Whether the log proves that the producer's open transaction is the one that `decision` ended.
+    ///
+    /// # Errors
+    /// `Io` or `Offline`.
+    pub fn lacks_marker(&mut self, decision: TxnDecision, now: Now) -> Result<bool, LogError> {
+        self.load(now)?;
+        let entry = self.producers.get(decision.producer_id);
+        let entry = entry.filter(|entry| entry.epoch <= decision.producer_epoch);
+        let Some(first) = entry.and_then(|entry| entry.txn_first_offset) else { return Ok(false) };
+
+        // A committed transaction wrote to its partitions. An aborted one may not have, and then
+        // the next one began here under a later leader: the partition had none in between.
+        let leader_epoch = self.epochs.epoch_at(first);
+        let mut end = first;
+        while end > 0 {
+            let Some(at) = self.segment_at(end - 1) else { return Ok(false) };
+            let start = self.segments[at].base.max(end - SEARCH_STEP);
+            match self.last_marker(at, start..end, decision.producer_id)? {
+                LastMarker::Found(marker) => {
+                    let is_same_leader = leader_epoch == Some(marker.partition_leader_epoch);
+                    let is_older = marker.max_timestamp < decision.time_ms;
+                    return Ok(is_older && (decision.commit || is_same_leader));
+                }
+                LastMarker::Absent => end = start,
+                LastMarker::Unknown => return Ok(false),
+            }
+        }
+        Ok(decision.commit || leader_epoch == Some(0))
+    }
+
     /// Searches `offsets` in segment `at`.
     fn last_marker(
         &mut self,

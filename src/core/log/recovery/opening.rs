@@ -30,13 +30,14 @@ pub fn open_or_defer(
     Log::open_or_defer(dir, init, expected, outline, now)
 }
 
-/// Whether a full disk has kept `log` from being loaded, so that it may end later than it says.
-#[must_use]
-pub fn is_postponed(log: &Log) -> bool {
-    log.integrity.postponed.is_some()
-}
-
 impl Log {
+    /// Whether a full disk has kept this log from being loaded, so that it may end later than it
+    /// says.
+    #[must_use]
+    pub fn is_postponed(&self) -> bool {
+        self.integrity.postponed.is_some()
+    }
+
     /// Loads a log of which nothing is known yet. After an error it is deferred.
     pub(in crate::log) fn open_files(
         &mut self,

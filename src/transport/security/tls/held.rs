@@ -21,7 +21,7 @@ use crate::{
     config::{
         Layers, SecurityProtocol, ServerConfig,
         endpoint::listener_prefix,
-        http::{HTTPS, Https, console_stores},
+        http::{HTTPS, Https},
         registry,
         tls::{ClientAuth, CrlFile, Place, Tls},
     },
@@ -100,7 +100,7 @@ impl Certificates {
             own.server.iter().for_each(|server| server.set_provisional(config.roles.broker));
             held.insert(name.to_owned(), Held { https: Some(https), ..own });
         }
-        for tls in console_stores(config) {
+        for tls in config.console_stores() {
             // Only a check: the console's clients read the files themselves.
             Client::open(&tls, &*fs)?;
         }

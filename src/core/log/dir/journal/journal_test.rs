@@ -73,7 +73,7 @@ fn one_write_and_one_sync_flush_all_partitions() {
             append(log, &Batch::of(1, 100, 0), 0).unwrap();
             let flushed = flushed.clone();
             let done = move |mark: Result<_, _>| flushed.send((n, mark.unwrap())).unwrap();
-            driver.submit(log.flush_ticket().unwrap().unwrap(), Box::new(done));
+            driver.submit(vec![(log.flush_ticket().unwrap().unwrap(), Box::new(done))]);
         }
         _ = fs.take_trace();
         while driver.step() {}

@@ -99,13 +99,13 @@ impl Ledger {
     }
 }
 
-/// Whether the directory of `tp` is a stray that has kept its name.
-#[must_use]
-pub fn is_stray(dir: &LogDir, tp: &TopicPartition) -> bool {
-    dir.ledger.strays.lock().contains_key(&tp.to_string())
-}
-
 impl LogDir {
+    /// Whether the directory of `tp` is a stray that has kept its name.
+    #[must_use]
+    pub fn is_stray(&self, tp: &TopicPartition) -> bool {
+        self.ledger.strays.lock().contains_key(&tp.to_string())
+    }
+
     /// What it holds besides live replicas. Does no I/O.
     #[must_use]
     pub fn account(&self) -> Account {

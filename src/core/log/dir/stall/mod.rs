@@ -5,5 +5,4 @@ mod detector;
 mod fs;
 mod monitor_driver;
 
-pub use self::monitor_driver::requests_in_io;
 pub(super) use self::{detector::Kind, fs::MonitoredFs, monitor_driver::Monitor};

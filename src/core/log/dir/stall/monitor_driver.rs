@@ -157,12 +157,6 @@ impl Monitor {
     }
 }
 
-/// How many connections and fetchers are in a file operation of `dir`. It takes many locks.
-#[must_use]
-pub fn requests_in_io(dir: &LogDir) -> usize {
-    dir.monitor.detectors.iter().map(|shard| shard.0.lock().tasks()).sum()
-}
-
 fn start_helper() -> mpsc::Sender<Job> {
     let (sender, jobs) = mpsc::channel::<Job>();
     let thread = thread::Builder::new().name("log-dir-io".to_owned());
@@ -184,6 +178,12 @@ fn repeat(name: &str, dir: Weak<LogDir>, every: Duration, step: fn(&LogDir)) -> 
 }
 
 impl LogDir {
+    /// How many connections and fetchers are in a file operation here. It takes many locks.
+    #[must_use]
+    pub fn requests_in_io(&self) -> usize {
+        self.monitor.detectors.iter().map(|shard| shard.0.lock().tasks()).sum()
+    }
+
     /// Keeps [`LogDir::is_stalled`] and [`LogDir::is_full`] up to date from now on. A second call
     /// does nothing.
     ///
