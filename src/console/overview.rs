@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     admin::AdminError,
-    admin::overload::{UNREPORTED, find_shortages},
+    admin::overload::find_shortages,
     admin::scrubbers::describe_states,
     now_ms,
     wire::api::{
@@ -140,7 +140,7 @@ fn is_well(id: i32, state: &ScrubResponse) -> bool {
     state.corrupt.is_empty()
         && state.stalled_dirs.is_empty()
         && state.full_dirs.is_empty()
-        && find_shortages(id, &state.resources).is_none_or(|found| found.is_empty())
+        && find_shortages(id, &state.resources).is_empty()
 }
 
 /// The resources that brokers are short of; nothing if all unfenced brokers report none.
@@ -148,14 +148,10 @@ fn overload(cluster: &Cluster<'_>, states: &BTreeMap<i32, ScrubResponse>) -> Mar
     let mut shortages = Vec::new();
     let mut unknown = Vec::new();
     for id in cluster.brokers.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id) {
-        let found = match states.get(&id) {
-            Some(state) => find_shortages(id, &state.resources).ok_or(UNREPORTED),
-            None if cluster.is_down(id) => Err("it does not respond"),
-            None => Err("it could not be checked"),
-        };
-        match found {
-            Ok(found) => shortages.extend(found),
-            Err(why) => unknown.push((id, why)),
+        match states.get(&id) {
+            Some(state) => shortages.extend(find_shortages(id, &state.resources)),
+            None if cluster.is_down(id) => unknown.push((id, "it does not respond")),
+            None => unknown.push((id, "it could not be checked")),
         }
     }
 

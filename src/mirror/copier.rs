@@ -169,7 +169,6 @@ impl Copier {
             let copied = here.topics.iter().filter(|t| t.name.as_ref().is_some_and(is_copy));
             let id = remote::adopt(&source.metadata(), &copied.map(|t| t.topic_id).collect())?;
             self.adopted = Some(id.clone());
-            // An older controller lets only a super user write it.
             if let Err(e) = state::change(&mut progress.here, [(SOURCE_ID, Some(id))]).await {
                 notes.push(format!("failed to set {SOURCE_ID}: {e}"));
             }

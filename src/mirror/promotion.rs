@@ -28,7 +28,7 @@ pub const WAITING: &str = "waiting: ";
 pub const DIFFERS: &str = "differs: ";
 const NOT_COMPARED: &str = "not compared: ";
 const NOTE: &str = "note: ";
-/// Follows [`WAITING`] if only time has to pass. The tool of 0.5.0 prints it with the reason.
+/// Follows [`WAITING`] if only time has to pass.
 const ONLY_TIME: &str = "quiet: ";
 
 /// How long the source must be quiet, unless the operator says otherwise.
@@ -328,7 +328,7 @@ mod tests {
             let wait = Wait { why: "any words".to_owned(), needs_only_time };
             assert_eq!(Wait::parse(&wait.report()), Some(wait));
         }
-        assert_eq!(Wait::parse("waiting: as in 0.5.0"), Some(Wait::new("as in 0.5.0")));
+        assert_eq!(Wait::parse("waiting: a reason"), Some(Wait::new("a reason")));
         assert_eq!(Wait::parse("differs: topic t"), None);
     }
 

@@ -67,7 +67,7 @@ enum Kind {
     /// It ends when all replicas and voters have caught up.
     Avoidable,
     Unavoidable,
-    /// An older broker has the records, but cannot be made to sync them. This is stated, but is no
+    /// A Kafka broker has the records, but cannot be made to sync them. This is stated, but is no
     /// obstacle: the rolling restart that upgrades that broker would never begin.
     Unverified,
 }

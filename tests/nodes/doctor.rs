@@ -186,7 +186,6 @@ fn a_frozen_broker_is_named_and_the_others_are_checked() {
     for part in [
         "brokers 2 cannot connect to broker 3: no response",
         "not checked: the disks, transactions and connections of broker 3",
-        "note: the oldest version that can run this cluster",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }

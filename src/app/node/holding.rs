@@ -59,8 +59,8 @@ pub(super) fn check_closed(dirs: &[Arc<LogDir>]) -> Result<(), LogError> {
     let Some(ring) = dirs.iter().find_map(|dir| held::ring_in_use(dir)) else { return Ok(()) };
 
     let why = "the disk is stalled or has failed, and this file may hold acknowledged records. The \
-               next start of this version restores them. Until then, do not start Apache Kafka or \
-               a version before 0.5.0 here, and move no partition";
+               next start of this version restores them. Until then, do not start Apache Kafka \
+               here, and move no partition";
     let context = format!("the shutdown was not clean, and has left {}", ring.display());
     Err(LogError::Io { context, source: io::Error::other(why) })
 }

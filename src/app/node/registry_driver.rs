@@ -149,9 +149,7 @@ impl Log {
         node: NodeId,
         request: &SchemasRequest,
     ) -> Result<SchemasResponse, String> {
-        let failed = |e: &dyn std::fmt::Display| {
-            format!("broker {node}, which must run Vltava 0.4 or later: {e}")
-        };
+        let failed = |e: &dyn std::fmt::Display| format!("broker {node}: {e}");
         let kept = self.idle.lock().extract_if(.., |(other, _)| *other == node).next();
         let mut peer = match kept {
             Some((_, peer)) => peer,
@@ -241,7 +239,7 @@ impl Log {
             Command::CreateTopics(pb::CreateTopics { topics: vec![topic], ..Default::default() });
         Self::submit(broker, command).await.map_err(|error| match error {
             CommandError::UnknownConfig(why) => {
-                format!("{why}. All nodes must run Vltava 0.4 or later")
+                format!("{why}. The schema registry needs Vltava's controllers")
             }
             CommandError::Other(why) => {
                 format!("{why} Its replicas follow offsets.topic.replication.factor")
@@ -321,7 +319,7 @@ impl Log {
 
 /// Why the controller has not carried out a command.
 enum CommandError {
-    /// As from a controller that is older than the registry.
+    /// As from Apache Kafka's controllers, during a takeover.
     UnknownConfig(String),
     Other(String),
 }

@@ -186,7 +186,6 @@ pub(super) async fn run(broker: Arc<Broker>) {
         }
         match broker.controller.submit(Command::ReportUsage(report.clone()), TIMEOUT).await {
             Ok(reply) if reply.error == 0 => sent = (leadership.epoch, report),
-            // An older controller rejects it. The next one is asked again.
             other => {
                 tracing::debug!("The controller did not take the usage report: {other:?}");
                 sleep(TIMEOUT).await;

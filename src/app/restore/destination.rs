@@ -45,7 +45,7 @@ fn decode(response: TierResponse) -> Result<Destination, String> {
     }
 }
 
-/// For a broker that has not described itself, because of `why`. Those up to 0.5.0 cannot.
+/// For a broker that has not described itself, because of `why`.
 async fn from_configs(admin: &mut Admin, id: i32, why: &str) -> Result<Broker, AdminError> {
     let entries = admin.configs(Kind::Broker, &id.to_string(), false).await?;
     let value = entries.iter().find(|e| e.name == ALLOW_EVERYONE).and_then(|e| e.value.as_ref());

@@ -412,7 +412,7 @@ pub(crate) async fn run(
         now_ms: tier.clock.now().wall_ms,
     };
 
-    // A cluster of 0.4.0 does not know the request. Other failures repeat in later requests.
+    // A failure repeats in later requests.
     let statuses = watch::statuses(admin).await.unwrap_or_default();
     let finished = describe_finished(&statuses, &options.choices);
     if let Some(restored) = resume(admin, tier, &target, options, statuses).await? {

@@ -130,7 +130,7 @@ pub(crate) fn check_size(command: &Command) -> Result<(), Failure> {
 fn unanswered(e: &ClientError) -> ErrorCode {
     match e {
         ClientError::Timeout { .. } => ErrorCode::RequestTimedOut,
-        // An older controller, while versions are rolled out.
+        // The controller does not know the command.
         ClientError::Incompatible(_) => ErrorCode::UnsupportedVersion,
     }
 }

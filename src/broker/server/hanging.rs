@@ -231,7 +231,6 @@ async fn ask(
 
     match response.error_code {
         ErrorCode::None => Ok(response),
-        ErrorCode::InvalidRequest => Err("it runs a version before 0.5.0".to_owned()),
         code => Err(response.error_message.unwrap_or_else(|| code.to_string())),
     }
 }

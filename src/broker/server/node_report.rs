@@ -155,7 +155,7 @@ async fn probe_broker(broker: &Broker, peer: &BrokerRegistration) -> PeerReport 
         return peer_report(peer.id, Some(&failure));
     }
 
-    // Any request for brokers only will do, and this one names no topic. Older versions lack it.
+    // Any request for brokers only will do, and this one names no topic.
     let privileged = call(broker, peer, &SchemasRequest::default()).await;
     let is_denied = privileged.is_ok_and(|r| r.error_code == ErrorCode::ClusterAuthorizationFailed);
     peer_report(peer.id, is_denied.then_some(&PeerError::Denied))

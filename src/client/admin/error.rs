@@ -43,7 +43,7 @@ fn unsupported(key: ApiKey) -> String {
     let controller = ": it seems to be a controller; specify the address of a broker";
     let hint = match key {
         ApiKey::Metadata => controller,
-        ApiKey::VltavaManage | ApiKey::VltavaTier => ": it runs Apache Kafka or an older Vltava",
+        ApiKey::VltavaManage | ApiKey::VltavaTier => ": it runs Apache Kafka",
         _ => "",
     };
     format!("The node does not support {key}{hint}")

@@ -58,7 +58,7 @@ impl Admin {
     /// Sends `request`, and returns the state after it.
     ///
     /// # Errors
-    /// See [`AdminError`]; `Unsupported` from Apache Kafka and older versions.
+    /// See [`AdminError`]; `Unsupported` from Apache Kafka.
     pub async fn manage(&mut self, request: &ManageRequest) -> Result<ManageResponse, AdminError> {
         let response = self.ask(request, |r| r.error_code).await?;
         AdminError::check(response.error_code, response.error_message.clone())?;

@@ -5,7 +5,7 @@
 //! Two things cannot always be found out:
 //! - The principal of a certificate, a ticket or a token. A node that is no super user needs
 //!   ClusterAction, so whoever has that by an ACL is then spared too.
-//! - The SCRAM user of a node that is down, older, Apache Kafka's or only a controller. No existing
+//! - The SCRAM user of a node that is down, Apache Kafka's or only a controller. No existing
 //!   password is then known to be safe to change.
 //!
 //! An ALLOW can take something too. With `allow.everyone.if.no.acl.found`, nodes that are no super
@@ -120,7 +120,7 @@ async fn read_report(
     if client.serves(ApiKey::VltavaPasswords) {
         logins = client.ask(&PasswordsRequest::default(), |r| r.error_code).await?.node_logins;
     }
-    // Apache Kafka, Vltava before 0.5, or a client without Alter on the cluster.
+    // Apache Kafka, or a client without Alter on the cluster.
     if logins.is_empty() {
         let is_scram = is_denied || MECHANISMS.iter().any(|key| value(key).starts_with("SCRAM"));
         logins.push(NodeLogin { user: String::new(), is_scram });

@@ -2,9 +2,6 @@
 
 use crate::wire::scrub::{ResourceLoad, ResourceUser};
 
-/// Why [`find_shortages`] returned `None`.
-pub const UNREPORTED: &str = "it runs version 0.5.0 or older";
-
 /// A resource that requests wait for. Each text is one line without control characters, but is not
 /// escaped for HTML.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,11 +14,11 @@ pub struct Shortage {
     pub fix: &'static str,
 }
 
-/// `None` if the broker does not report its resources.
+/// The `resources` of `broker` that requests wait for.
 #[must_use]
-pub fn find_shortages(broker: i32, resources: &[ResourceLoad]) -> Option<Vec<Shortage>> {
+pub fn find_shortages(broker: i32, resources: &[ResourceLoad]) -> Vec<Shortage> {
     let short = resources.iter().filter(|resource| resource.waiting > 0);
-    (!resources.is_empty()).then(|| short.map(|resource| explain(broker, resource)).collect())
+    short.map(|resource| explain(broker, resource)).collect()
 }
 
 fn explain(broker: i32, resource: &ResourceLoad) -> Shortage {
@@ -90,11 +87,10 @@ mod tests {
     }
 
     #[test]
-    fn an_older_broker_is_unknown_and_a_newer_resource_is_reported() {
-        assert_eq!(find_shortages(1, &[]), None);
-        assert_eq!(find_shortages(1, &[load("cpu", 0)]), Some(Vec::new()));
+    fn a_resource_of_a_later_version_is_reported() {
+        assert_eq!(find_shortages(1, &[load("cpu", 0)]), []);
 
-        let found = find_shortages(1, &[load("cpu", 0), load("network", 3)]).unwrap();
+        let found = find_shortages(1, &[load("cpu", 0), load("network", 3)]);
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].cause, "broker 1 is short of network (waiting requests: 3)");
         assert!(found[0].users.is_empty());

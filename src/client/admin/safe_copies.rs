@@ -51,9 +51,7 @@ impl fmt::Display for CopyState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Safe => f.write_str("has a safe copy"),
-            Self::Unsynced => {
-                f.write_str("runs Apache Kafka or a Vltava before 0.5.0, and cannot confirm a sync")
-            }
+            Self::Unsynced => f.write_str("runs Apache Kafka, and cannot confirm a sync"),
             Self::Behind(0) => f.write_str("has a log that differs from the leader's"),
             Self::Behind(offsets) => write!(f, "lacks the leader's last {offsets} offsets"),
             Self::Unknown(why) => write!(f, "cannot confirm its copy: {why}"),

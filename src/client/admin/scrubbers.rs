@@ -88,9 +88,7 @@ async fn call(client: &mut Admin, request: &ScrubRequest) -> Result<ScrubRespons
 
 fn explain(error: &AdminError) -> String {
     match error {
-        AdminError::Unsupported(_) => {
-            "it cannot scrub: it runs Apache Kafka or an older Vltava".to_owned()
-        }
+        AdminError::Unsupported(_) => "it cannot scrub: it runs Apache Kafka".to_owned(),
         AdminError::NoNode { last, .. } => format!("it is unreachable: {last}"),
         other => other.to_string(),
     }
@@ -115,14 +113,14 @@ fn find_gaps(
             Some(Ok(state)) => return Ok((id, state)),
             None if node.is_fenced => return Err(Gap::BrokerDown(id)),
             Some(Err(why)) => why,
-            None => "it runs Apache Kafka or an older Vltava".to_owned(),
+            None => "it runs Apache Kafka".to_owned(),
         };
         Err(Gap::unchecked(format!("the disks of broker {id}"), why))
     };
     nodes.iter().map(state_of).collect()
 }
 
-/// The responses behind [`describe_states`], without fenced and older brokers. Only for `doctor`,
+/// The responses behind [`describe_states`], without fenced and Kafka brokers. Only for `doctor`,
 /// which has its own finding for each kind of gap.
 pub async fn describe_all(
     admin: &Admin,
@@ -166,7 +164,7 @@ mod tests {
         let expected = [
             Gap::BrokerDown(2),
             Gap::unchecked("the disks of broker 3", "timed out"),
-            Gap::unchecked("the disks of broker 4", "it runs Apache Kafka or an older Vltava"),
+            Gap::unchecked("the disks of broker 4", "it runs Apache Kafka"),
         ];
         assert_eq!(gaps, Gaps::from(expected));
     }

@@ -72,7 +72,7 @@ messages! {
         directories: Vec<DirectorySpace> = 0.., tag 0;
         /// The oldest data format whose versions can read the metadata; 0 if unknown.
         format_level: i8 = 0.., tag 1;
-        /// Every voter completes a move only with safe copies, as versions since 0.5.0 do.
+        /// Moves complete only with safe copies. Only the tools of 0.6.0 read it.
         verifies_copies: bool = 0.., tag 2;
     }
 

@@ -88,7 +88,7 @@ messages! {
         /// were searched.
         coordinated: Vec<i32> = 0.., tag 1;
         awaited_markers: Vec<AwaitedMarker> = 0.., tag 2;
-        /// For `DESCRIBE`: every resource, short or not. Empty means unknown, as from 0.5.0.
+        /// For `DESCRIBE`: every resource, short or not.
         resources: Vec<ResourceLoad> = 0.., tag 3;
     }
 

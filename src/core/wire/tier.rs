@@ -89,7 +89,7 @@ messages! {
         unknown_objects: i64 = 0.., tag 1;
         /// Why a restore cannot go on unless it skips records; empty if it can.
         restore_defect: String = 0.., tag 2;
-        /// The problems that are missing or corrupt objects. Null from version 0.5.0 and older.
+        /// The problems that are missing or corrupt objects.
         defects: Option<Vec<String>> = 0.., tag 3;
     }
 }

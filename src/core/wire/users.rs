@@ -36,7 +36,7 @@ messages! {
     response PasswordsResponse(VltavaPasswords) {
         error_code: ErrorCode;
         results: Vec<PasswordMatch>;
-        /// Whom this broker authenticates as, at brokers and at controllers. Empty before 0.5.
+        /// Whom this broker authenticates as, at brokers and at controllers.
         node_logins: Vec<NodeLogin> = 0.., tag 0;
     }
 

@@ -142,9 +142,6 @@ pub(super) async fn ask(
         examine_topic(name, topic, configs.get(name).map(Vec::as_slice), &running, out);
     }
     out.extend(Box::pin(super::log_ends::examine(client, &responding, &found)).await);
-
-    let rollback = Box::pin(super::rollback::examine(client, &ids, &configs)).await;
-    Check { subject: "what a rollback would drop", needs }.record(rollback, out);
     Ok(())
 }
 
@@ -180,7 +177,7 @@ async fn examine_brokers(
                 out.push(Finding::failed(subject, "it is down"));
             }
             None => {
-                out.push(Finding::out_of_reach(subject, "it runs Apache Kafka or an older Vltava"));
+                out.push(Finding::out_of_reach(subject, "it runs Apache Kafka"));
             }
         }
     }
@@ -217,7 +214,6 @@ async fn examine_controllers(
     let status = client.manager().manage(&ManageRequest::default()).await;
     if let Some(status) = Check::of("disk space").conclude(status, out) {
         out.extend(super::space::examine(&status));
-        out.extend(super::rollback::oldest_version(status.format_level));
     }
     true
 }
@@ -328,16 +324,12 @@ fn load_subject(id: i32) -> String {
 }
 
 fn of_load(id: i32, state: &ScrubResponse) -> Vec<Finding> {
-    let Some(shortages) = overload::find_shortages(id, &state.resources) else {
-        return vec![Finding::out_of_reach(load_subject(id), overload::UNREPORTED)];
-    };
-
     let finding = |shortage: overload::Shortage| {
         let mut lines = vec![shortage.cause];
         lines.extend(shortage.users);
         Finding::new(lines.join("\n  "), shortage.fix)
     };
-    shortages.into_iter().map(finding).collect()
+    overload::find_shortages(id, &state.resources).into_iter().map(finding).collect()
 }
 
 fn of_storage(id: i32, state: &ScrubResponse) -> impl Iterator<Item = Finding> {

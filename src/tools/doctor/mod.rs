@@ -13,7 +13,6 @@ mod node;
 mod outcome;
 mod policies;
 mod reports;
-mod rollback;
 mod space;
 mod tier;
 
@@ -59,7 +58,7 @@ struct Arguments {
     #[arg(long, value_name = "FILE.tar", num_args = 0..=1)]
     #[arg(default_missing_value = "vltava-bundle.tar")]
     bundle: Option<PathBuf>,
-    /// Also exit with 1 if a check is out of reach: on an older node, on a topic that ACLs hide, or on
+    /// Also exit with 1 if a check is out of reach: on a Kafka broker, on a topic that ACLs hide, or on
     /// a listener without credentials.
     #[arg(long)]
     strict: bool,

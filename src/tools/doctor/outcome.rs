@@ -5,7 +5,7 @@
 //! error to the output, so no error can pass for a pass.
 //!
 //! The exit code tells two kinds of gaps apart. A request that failed or was denied gives 1. What is
-//! merely out of reach, such as an older node or a hidden topic, gives 0 unless `--strict` is set:
+//! merely out of reach, such as a Kafka broker or a hidden topic, gives 0 unless `--strict` is set:
 //! monitoring scripts run with few permissions, on clusters that are well. Both kinds are warned of
 //! on standard error, and neither is `healthy` in JSON, whose `ok` follows the exit code.
 

@@ -20,7 +20,6 @@ use crate::{
 
 /// A broker waits 5 s for a peer, and may have to load its logs.
 pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(25);
-const OLDER: &str = "a version before 0.5.0";
 
 /// By broker id.
 type Reports = BTreeMap<i32, NodeReport>;
@@ -68,12 +67,8 @@ fn subject(id: i32) -> String {
     format!("the transactions, connections and authorizer of broker {id}")
 }
 
-fn judge(mut reports: Reports) -> Vec<Finding> {
+fn judge(reports: Reports) -> Vec<Finding> {
     let mut out = of_versions(&reports);
-    for (id, _) in reports.extract_if(.., |_, report| report.version.is_empty()) {
-        out.push(Finding::out_of_reach(subject(id), format_args!("it runs {OLDER}")));
-    }
-
     out.extend(of_connections(&reports));
     out.extend(reports.iter().filter_map(|(id, report)| of_syncs(*id, report)));
     out.extend(of_authorizers(&reports));
@@ -93,10 +88,11 @@ fn of_versions(reports: &Reports) -> Vec<Finding> {
     }
 
     let mut out = Vec::new();
+    let mut older = Vec::new();
     let mut by_version: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (id, version) in nodes {
         match version {
-            Some("") => by_version.entry(OLDER).or_default().push(id),
+            Some("" | "0.5.0") => older.push(id),
             Some(version) => by_version.entry(version).or_default().push(id),
             None => out.push(Finding::out_of_reach(
                 format_args!("the version of controller {id}"),
@@ -105,6 +101,12 @@ fn of_versions(reports: &Reports) -> Vec<Finding> {
         }
     }
 
+    if !older.is_empty() {
+        out.push(Finding::new(
+            format!("nodes {} run a release older than 0.6.0", joined(&older)),
+            "upgrade them through 0.6.0, or with all nodes stopped",
+        ));
+    }
     if by_version.len() > 1 {
         let groups =
             by_version.iter().map(|(version, ids)| format!("{version} on {}", joined(ids)));
@@ -247,43 +249,31 @@ mod tests {
     fn current(controller: Option<&str>) -> NodeReport {
         let version = controller.map(str::to_owned);
         let peer = PeerReport { id: 9, is_controller: true, version, ..Default::default() };
-        NodeReport { version: "0.5.0".to_owned(), peers: vec![peer], ..Default::default() }
+        NodeReport { version: "0.7.0".to_owned(), peers: vec![peer], ..Default::default() }
     }
 
     #[test]
-    fn older_brokers_and_controllers_are_named() {
-        let new = || current(Some("0.5.0"));
+    fn mixed_and_unsupported_versions_are_named() {
+        let new = || current(Some("0.7.0"));
         assert_eq!(lines([new(), new()]), [""; 0]);
 
-        let mixed = |ids| format!("the nodes run different versions: 0.5.0 on {ids}");
-        let gap = format!("not checked: {}: it runs {OLDER}", subject(2));
-        assert_eq!(
-            lines([new(), NodeReport::default()]),
-            [mixed("1,9") + "; " + OLDER + " on 2", gap]
-        );
-        assert_eq!(lines([current(Some(""))]), [mixed("1") + "; " + OLDER + " on 9"]);
+        let mixed = "the nodes run different versions: 0.6.0 on 9; 0.7.0 on 1";
+        assert_eq!(lines([current(Some("0.6.0"))]), [mixed]);
+        let older = "nodes 2,9 run a release older than 0.6.0";
+        assert_eq!(lines([current(Some("0.5.0")), NodeReport::default()]), [older]);
         assert!(lines([current(None)])[0].starts_with("not checked: the version of controller 9"));
     }
 
     #[test]
-    fn a_cluster_of_older_brokers_is_unchecked_and_not_mixed() {
-        let all = lines([NodeReport::default(), NodeReport::default()]);
-        assert!(
-            all.len() == 2 && all.iter().all(|line| line.starts_with("not checked")),
-            "{all:?}"
-        );
-    }
-
-    #[test]
     fn one_broker_without_an_authorizer_is_named_even_without_acls() {
-        let open = current(Some("0.5.0"));
+        let open = current(Some("0.7.0"));
         let guarded = NodeReport { has_authorizer: true, ..open.clone() };
         assert!(lines([guarded, open])[0].starts_with("brokers 2 have no authorizer"));
     }
 
     #[test]
     fn slow_syncs_are_named_and_fail_nothing() {
-        let report = NodeReport { slow_sync_ms: 1500, ..current(Some("0.5.0")) };
+        let report = NodeReport { slow_sync_ms: 1500, ..current(Some("0.7.0")) };
         let verdict = super::super::outcome::verdict(&judge(Reports::from([(1, report)])), true);
         assert!(verdict.is_success);
         assert!(verdict.text.contains("on node 1 take 1500 ms"), "{}", verdict.text);

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::task::JoinSet;
 use vltava_client::{
     admin::{Admin, AdminError, backup::checked_status, partitions::address},
-    partial::{Gap, Gaps},
+    partial::Gaps,
 };
 
 use super::{Check, Depth, Finding};
@@ -113,15 +113,6 @@ async fn ask_all(
     responses.into_iter().filter_map(conclude).collect()
 }
 
-/// A check of the bucket that began with the status `probed`, and has not ended. Only an older
-/// broker names no check to wait for.
-fn unfinished(probed: &Status, gap: &Gap) -> Finding {
-    match probed.pending_check {
-        0 => Finding::out_of_reach("the backup", gap),
-        _ => Finding::failed("the backup", gap),
-    }
-}
-
 /// What the brokers report of the restore points, once they have checked the bucket.
 async fn examine_points(
     client: &Admin,
@@ -135,7 +126,7 @@ async fn examine_points(
         let mut gaps = Gaps::new();
         let status = checked_status(client.manager(), broker, state, CHECK_WAIT).await;
         all.push(status.accept(&mut gaps));
-        out.extend(gaps.iter().map(|gap| unfinished(&Status::read(&state.backup), gap)));
+        out.extend(gaps.iter().map(|gap| Finding::failed("the backup", gap)));
     }
 
     let points = Status::most_telling(all);
@@ -201,20 +192,4 @@ pub(super) async fn examine(
     let is_complete = all_respond && states.len() == brokers.len();
     out.extend(exposure(&states, is_complete).into_iter().filter(|_| !is_reported));
     out
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{super::outcome::verdict, *};
-
-    #[test]
-    fn a_check_that_timed_out_has_not_passed() {
-        let gap = Gap::unchecked("the bucket", "the check timed out");
-        let passes = |pending_check| {
-            let probed = Status { pending_check, ..Status::default() };
-            verdict(&[unfinished(&probed, &gap)], false).is_success
-        };
-        assert!(!passes(3));
-        assert!(passes(0), "an older broker");
-    }
 }

@@ -118,10 +118,6 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
     }
     Ok(match find(&status, node) {
         None => fail(&format!("The decommission of node {node} was cancelled.")),
-        Some(removal) if removal.is_done && !status.verifies_copies => print(&format!(
-            "Node {node} is decommissioned. Stop its process, but keep its disks: some nodes run a \
-             version before 0.5.0, so the new replicas may not be complete or synced.\n"
-        )),
         Some(removal) if removal.is_done && !status.deleted.is_empty() => print(&format!(
             "Node {node} is decommissioned. Stop its process. Its replicas of deleted topics were \
              not moved, and the other copies were not verified: keep its disks while you may still \

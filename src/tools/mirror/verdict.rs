@@ -1,5 +1,5 @@
 //! The last line of a switch. Done lets the operator destroy the source, so the command itself syncs
-//! the copy first: a failover has no comparison, and a broker of Vltava 0.4.0 promotes without a sync.
+//! the copy first: a failover has no comparison.
 
 use std::time::Duration;
 

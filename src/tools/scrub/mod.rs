@@ -187,7 +187,7 @@ async fn note_omissions(admin: &mut Admin, brokers: &Brokers, report: &mut Repor
             "{} deleted topics are not part of this scrub: undelete them to check them",
             status.deleted.len()
         )),
-        // Older versions have no deleted topics.
+        // Apache Kafka has no deleted topics.
         Ok(_) | Err(AdminError::Unsupported(_)) => {}
         Err(e) => {
             report.notes.push(format!(

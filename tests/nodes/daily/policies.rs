@@ -61,7 +61,6 @@ fn policies_judge_the_resulting_state_on_every_path() {
         (&format!("delete-records --offset-json-file {}", file.display()), "PolicyViolation"),
         (&format!("delete-records --offset-json-file {}", file.display()), "topic.protected=ok-1"),
         ("doctor", "topic older violates a policy"),
-        ("doctor", "a node before 0.4.0 would not: enforce topic policies"),
     ] {
         assert_fails(tool(&node, line), rule);
     }

@@ -175,8 +175,7 @@ impl HandoverDriver {
         let frame = encode_request(0, Some("handover"), request, 0).map_err(|e| e.to_string())?;
         let peer = PeerClient::connect(&at.host, at.port, &config).await;
         let frame = peer.map_err(|e| e.to_string())?.call(frame).await;
-        let frame =
-            frame.map_err(|e| format!("{e}. If its version is before 0.5.0, upgrade it"))?;
+        let frame = frame.map_err(|e| e.to_string())?;
 
         let (_, response): (_, SyncResponse) =
             decode_response(&frame, 0).map_err(|e| e.to_string())?;

@@ -248,7 +248,7 @@ impl Partition {
     }
 
     /// Takes the object that another broker's `error` names as a hint, which the driver verifies.
-    /// Version 0.5.0 names it only in that text. Returns whether that is news.
+    /// The response has no other field for it. Returns whether that is news.
     pub(in crate::replica) fn suspect_segment(&mut self, error: &str) -> bool {
         let named = error.split(['/', ' ']).find_map(names::parse_object);
         let Some((base, id, _)) = named.filter(|_| self.bad_segment().is_none()) else {

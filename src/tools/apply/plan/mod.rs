@@ -269,7 +269,9 @@ impl Planner<'_> {
         });
         for (key, At { value, place }) in declared {
             if key.starts_with("vltava.") && !self.cluster.is_vltava {
-                self.plan.errors.push(format!("{place}: this needs Vltava 0.4 or later"));
+                self.plan
+                    .errors
+                    .push(format!("{place}: this needs Vltava, but the broker runs Apache Kafka"));
             } else if keys::described_key(key).is_none()
                 && !key.starts_with("listener.name.")
                 && !old.contains_key(key)
