@@ -199,13 +199,9 @@ impl Page {
         Self { credentials, ..self }
     }
 
-    /// The answer to GET `path`, with what follows the question mark.
-    pub async fn answer(&self, path: &str, query: &str) -> Answer {
-        self.answer_for(&Viewer::unrestricted(), path, query).await
-    }
-
-    /// The same, with only what `viewer` may see.
-    pub async fn answer_for(&self, viewer: &Viewer, path: &str, query: &str) -> Answer {
+    /// The answer to GET `path`, with what follows the question mark. It has only what `viewer`
+    /// may see.
+    pub async fn answer(&self, viewer: &Viewer, path: &str, query: &str) -> Answer {
         if let Some(file) = asset(path) {
             return file;
         }

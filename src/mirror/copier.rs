@@ -180,23 +180,23 @@ impl Copier {
     /// Gives this copier the value of `SOURCE_ID` for its next round.
     pub fn pin(&mut self, id: Option<String>) {
         self.pinned = id;
+    }
 
-        /// Between two rounds: stores at once if partitions at the source have become degraded.
-        ///
-        /// # Errors
-        /// One line. The next round reports a source that was replaced or does not respond.
-        pub async fn check_source(&mut self) -> Result<(), String> {
-            // Before that, it would erase what the previous broker has stored.
-            if !self.progress.shortfalls.has_published() {
-                return Ok(());
-            }
-
-            let pinned = self.pinned.as_deref().or(self.adopted.as_deref());
-            let source = self.source.view(pinned).await.map_err(|e| e.to_string())?;
-
-            let Progress { shortfalls, here, .. } = &mut self.progress;
-            shortfalls.publish(&source, here).await.map(drop).map_err(|e| e.to_string())
+    /// Between two rounds: stores at once if partitions at the source have become degraded.
+    ///
+    /// # Errors
+    /// One line. The next round reports a source that was replaced or does not respond.
+    pub async fn check_source(&mut self) -> Result<(), String> {
+        // Before that, it would erase what the previous broker has stored.
+        if !self.progress.shortfalls.has_published() {
+            return Ok(());
         }
+
+        let pinned = self.pinned.as_deref().or(self.adopted.as_deref());
+        let source = self.source.view(pinned).await.map_err(|e| e.to_string())?;
+
+        let Progress { shortfalls, here, .. } = &mut self.progress;
+        shortfalls.publish(&source, here).await.map(drop).map_err(|e| e.to_string())
     }
 }
 

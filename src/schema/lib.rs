@@ -288,39 +288,39 @@ impl Schema {
             }
             _ => None,
         }
+    }
 
-        /// Java's Avro parser has long accepted any default, so many schemas in use fail this.
-        ///
-        /// # Errors
-        /// The default of an Avro field does not have the field's type.
-        pub fn check_defaults(&self) -> Result<(), String> {
-            match &self.parsed {
-                Parsed::Avro(avro) => avro.check_defaults().map_err(shorten),
-                Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+    /// Java's Avro parser has long accepted any default, so many schemas in use fail this.
+    ///
+    /// # Errors
+    /// The default of an Avro field does not have the field's type.
+    pub fn check_defaults(&self) -> Result<(), String> {
+        match &self.parsed {
+            Parsed::Avro(avro) => avro.check_defaults().map_err(shorten),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+        }
+    }
+
+    /// Whether [`Schema::record_name`] gives `name` for some record.
+    #[must_use]
+    pub fn has_record_name(&self, name: &str) -> bool {
+        match &self.parsed {
+            Parsed::Protobuf(protobuf) => protobuf.defines_message(name),
+            Parsed::Avro(_) | Parsed::Json(_) => {
+                self.record_name(&[]).is_some_and(|own| own == name)
             }
+        }
+    }
 
-            /// Whether [`Schema::record_name`] gives `name` for some record.
-            #[must_use]
-            pub fn has_record_name(&self, name: &str) -> bool {
-                match &self.parsed {
-                    Parsed::Protobuf(protobuf) => protobuf.defines_message(name),
-                    Parsed::Avro(_) | Parsed::Json(_) => {
-                        self.record_name(&[]).is_some_and(|own| own == name)
-                    }
-                }
-
-                /// The symbols of the enum that the record `payload` has at a path into the JSON of
-                /// [`Schema::decode`]. Empty if the schema has no such field, and `None` if something other than an
-                /// enum or null can be there.
-                #[must_use]
-                pub fn enum_symbols(&self, payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
-                    match &self.parsed {
-                        Parsed::Avro(avro) => avro.symbols_at(steps),
-                        Parsed::Protobuf(protobuf) => protobuf.symbols_at(payload, steps),
-                        Parsed::Json(_) => None,
-                    }
-                }
-            }
+    /// The symbols of the enum that the record `payload` has at a path into the JSON of
+    /// [`Schema::decode`]. Empty if the schema has no such field, and `None` if something other
+    /// than an enum or null can be there.
+    #[must_use]
+    pub fn enum_symbols(&self, payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
+        match &self.parsed {
+            Parsed::Avro(avro) => avro.symbols_at(steps),
+            Parsed::Protobuf(protobuf) => protobuf.symbols_at(payload, steps),
+            Parsed::Json(_) => None,
         }
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
-    tools::page::Page,
+    tools::page::{Page, Viewer},
     wire::scrub::{ScrubRequest, action},
 };
 
@@ -76,7 +76,7 @@ fn view(node: &Node, path: &str) -> String {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let answer = runtime.block_on(async {
         let page = Page::new(node.address(), |_| Vec::new());
-        Box::pin(page.answer(path, "")).await
+        Box::pin(page.answer(&Viewer::unrestricted(), path, "")).await
     });
 
     assert_eq!(answer.status, 200, "{path}: {}", answer.body);

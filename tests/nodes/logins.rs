@@ -19,7 +19,7 @@ use vltava_app::{
     base::ErrorCode,
     config::sasl::Login,
     net::{Credentials, NetError, PeerClient, PeerConfig},
-    tools::page::Page,
+    tools::page::{Page, Viewer},
     wire::{
         Chunk, Request,
         api::{
@@ -123,8 +123,11 @@ async fn nobody_else_gets_in() {
     assert!(dial("alice", "wonder land").await.is_ok());
     let page = || Page::new(safe(node), |_| Vec::new());
     let login = Login::plain("alice", "wonder land");
-    assert_eq!(page().answer("/", "").await.status, 502);
-    assert_eq!(page().coming_in(of(login)).answer("/", "").await.status, 200);
+    assert_eq!(page().answer(&Viewer::unrestricted(), "/", "").await.status, 502);
+    assert_eq!(
+        page().coming_in(of(login)).answer(&Viewer::unrestricted(), "/", "").await.status,
+        200
+    );
     let mut answers = Vec::new();
     for (user, password) in [("alice", "wonder"), ("carol", "wonder land")] {
         match dial(user, password).await {

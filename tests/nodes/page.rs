@@ -12,7 +12,7 @@ use rdkafka::{
     message::{Header, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava_app::tools::page::{Answer, Page};
+use vltava_app::tools::page::{Answer, Page, Viewer};
 
 use crate::harness::{Node, PATIENCE, eventually};
 
@@ -28,7 +28,7 @@ fn has_foreign_script(body: &str) -> bool {
 
 /// The view; nothing that users wrote is an element or a control character in it.
 async fn view(page: &Page, path: &str, query: &str) -> String {
-    let Answer { status, body, .. } = page.answer(path, query).await;
+    let Answer { status, body, .. } = page.answer(&Viewer::unrestricted(), path, query).await;
     assert_eq!(status, 200, "{path}: {body}");
     assert!(!has_foreign_script(&body) && !body.contains('\u{1b}'), "{path}: {body}");
     body
@@ -106,7 +106,7 @@ async fn the_page_shows_the_cluster_and_obeys_nobody() {
         ("/broker", "id=<script>", "&lt;script&gt;"),
         ("/../etc/passwd", "", "page does not exist"),
     ] {
-        let Answer { status, body, .. } = page.answer(path, query).await;
+        let Answer { status, body, .. } = page.answer(&Viewer::unrestricted(), path, query).await;
         assert!(
             status >= 400 && body.contains(why) && !has_foreign_script(&body),
             "{path}: {body}"

@@ -15,7 +15,7 @@ use axum::{
 use tokio::sync::oneshot;
 use vltava_console::{
     Answer, CONTENT_SECURITY_POLICY, Page, Reasons, Viewer,
-    actions::{Attempt, Reply, Writers, progress},
+    actions::{Attempt, Reply, Writers},
     asset,
     download::Download,
     health::{self, Backup},
@@ -195,7 +195,7 @@ impl Window {
                         .into_response(),
                         Err(answer) => respond(answer),
                     },
-                    _ => match page.answer_for(&viewer, path, query).await {
+                    _ => match page.answer(&viewer, path, query).await {
                         // The public URL without its last slash.
                         Answer { status: 404, .. } if *target == *prefix => {
                             Redirect::to(&href("/")).into_response()
@@ -228,14 +228,14 @@ async fn submit(
     sender: oneshot::Sender<Reply>,
 ) {
     let mut post = Box::pin(async {
-        let (reply, attempt) = vltava_console::actions::post(page, viewer, name, form).await;
+        let (reply, attempt) = page.post(viewer, name, form).await;
         attempt.into_iter().for_each(|attempt| audit(viewer, attempt));
         reply
     });
     tokio::select! {
         biased;
         reply = &mut post => drop(sender.send(reply)),
-        Some((at, start)) = progress(page, viewer, name, form) => {
+        Some((at, start)) = page.progress(viewer, name, form) => {
             audit(viewer, start);
             _ = sender.send(Reply::Result(at));
             post.await;

@@ -18,7 +18,6 @@ use crate::{
         gate::Reason,
         integrity::{Elsewhere, FiledEpochs, Manifest, outline, skip_gaps},
         names::Fate,
-        open_or_defer,
     },
     metadata::{Image, backup::Backups},
     node::moved::{self, Settled},
@@ -328,7 +327,7 @@ fn open(
     let needs_epochs = expected.start.is_none() && !state.clean;
     let filed = needs_epochs.then(|| FiledEpochs::read(&log_dir, &job.tp)).flatten();
 
-    let opened = open_or_defer(log_dir, init, expected, outline, table.clock.now());
+    let opened = Log::open_or_defer(log_dir, init, expected, outline, table.clock.now());
     let opened = opened.map(|(log, full)| {
         if let Some(e) = full {
             tracing::error!(partition = %job.tp, "The log is offline until there is space: {e}");

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, detach, gate::Reason},
+    log::{Log, gate::Reason},
     metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
@@ -387,7 +387,7 @@ impl ReplicaTable {
         let (now, unique) = (self.clock.now(), self.entropy.uuid());
         Arc::clone(&slot).run(move || {
             let mut partition = slot.lock();
-            detach(&mut partition.log);
+            partition.log.detach();
             if slot.has_successor_in(slot.log_dir()) {
                 return;
             }

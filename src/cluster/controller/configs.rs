@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, NodeId},
-    config::{client_metrics, mirror::is_mirror_key},
+    config::{client_metrics, dynamic::check_length, mirror::is_mirror_key},
     metadata::{
         ConfigResource, Record, ResourceType, configs::Properties,
         features::METADATA_VERSION_CORDONED, hold,
@@ -21,9 +21,6 @@ use crate::{
 const CORDONED: &str = "cordoned.log.dirs";
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
-
-/// Longest value in UTF-16 units (`Short.MAX_VALUE`).
-const VALUE_UNITS_MAX: usize = 32_767;
 
 /// The keys that change, by name; `None` takes a key away.
 type Changes = BTreeMap<String, Option<String>>;
@@ -225,13 +222,7 @@ impl Turn<'_> {
 
     /// The rules on values that hold for every key.
     pub(super) fn check_values(&self, keys: &Properties) -> Result<(), Refusal> {
-        if keys.values().any(|v| v.encode_utf16().count() > VALUE_UNITS_MAX) {
-            return Err(invalid_config(format!(
-                "The configuration value cannot be added because it exceeds the maximum value \
-                 size of {VALUE_UNITS_MAX} bytes."
-            )));
-        }
-        Ok(())
+        keys.values().try_for_each(|value| check_length(value)).map_err(invalid_config)
     }
 
     /// Eligible replicas rest on one minimum that all brokers agree on.

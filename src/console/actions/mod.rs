@@ -151,42 +151,6 @@ fn result_link(form: &str, ticket: &str) -> String {
     link(&format!("/do/{form}"), &[("result", ticket)])
 }
 
-/// Carries out the form `name`. The caller has checked that no other site has submitted it.
-pub async fn post(
-    page: &Page,
-    viewer: &Viewer,
-    name: &str,
-    body: &str,
-) -> (Reply, Option<Attempt>) {
-    page.post(viewer, name, body).await
-}
-
-/// To be polled beside [`post`], which can outlast a request. If the form is a replay that takes
-/// a while, returns the address of its progress, and an audit line in case the node never finishes it.
-pub async fn progress(
-    page: &Page,
-    viewer: &Viewer,
-    name: &str,
-    body: &str,
-) -> Option<(String, Attempt)> {
-    if name != replay::NAME {
-        return None;
-    }
-    sleep(PROGRESS_AFTER).await;
-
-    let input = Query::parse(body);
-    let ticket = input.given("ticket").filter(|_| input.get("step") == "run")?;
-    let pending = page.tickets.find(name, ticket, &viewer.principal)?;
-    let Receipt::Running { total, .. } = pending.receipt().await else { return None };
-    let attempt = Attempt {
-        action: "start-replay",
-        resource: input.get("topic").to_owned(),
-        result: Ok(format!("Started to replay {total} records.")),
-        partial: None,
-    };
-    Some((result_link(name, ticket), attempt))
-}
-
 impl Query {
     fn given(&self, name: &str) -> Option<&str> {
         Some(self.get(name).trim()).filter(|text| !text.is_empty())
@@ -354,7 +318,8 @@ impl Page {
         }
     }
 
-    async fn post(&self, viewer: &Viewer, name: &str, body: &str) -> (Reply, Option<Attempt>) {
+    /// Carries out the form `name`. The caller has checked that no other site has submitted it.
+    pub async fn post(&self, viewer: &Viewer, name: &str, body: &str) -> (Reply, Option<Attempt>) {
         let mut input = Query::parse(body);
         let mut attempt = None;
         let shown = match self.action(viewer, name) {
@@ -369,6 +334,33 @@ impl Page {
             None => Reply::Result(result_link(name, input.get("ticket"))),
         };
         (reply, attempt)
+    }
+
+    /// To be polled beside [`Self::post`], which can outlast a request. If the form is a replay
+    /// that takes a while, returns the address of its progress, and an audit line in case the node
+    /// never finishes it.
+    pub async fn progress(
+        &self,
+        viewer: &Viewer,
+        name: &str,
+        body: &str,
+    ) -> Option<(String, Attempt)> {
+        if name != replay::NAME {
+            return None;
+        }
+        sleep(PROGRESS_AFTER).await;
+
+        let input = Query::parse(body);
+        let ticket = input.given("ticket").filter(|_| input.get("step") == "run")?;
+        let pending = self.tickets.find(name, ticket, &viewer.principal)?;
+        let Receipt::Running { total, .. } = pending.receipt().await else { return None };
+        let attempt = Attempt {
+            action: "start-replay",
+            resource: input.get("topic").to_owned(),
+            result: Ok(format!("Started to replay {total} records.")),
+            partial: None,
+        };
+        Some((result_link(name, ticket), attempt))
     }
 
     /// Returns the form to show again, or `None` if it is done.

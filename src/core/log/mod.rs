@@ -79,7 +79,6 @@ pub use log::{
     append::Appended,
     clean::Assignment,
     close::Closing,
-    detach::detach,
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, Limits as ReadLimits, ReadSlices},
     retention::{DeletionReason, Expired},
@@ -90,6 +89,5 @@ pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,
     verification::{Origin, VerificationGuard},
 };
-pub use recovery::opening::open_or_defer;
 pub use segment::scan::Scanner;
 pub use settings::LogConfig;

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     base::{TopicPartition, Uuid},
-    log::{ShelfMarks, detach, gate::Reason},
+    log::{ShelfMarks, gate::Reason},
     metadata::{Delta, Image},
     replica::{
         close_driver::close_logs,
@@ -59,7 +59,7 @@ impl ReplicaTable {
                 let closed = close_logs(&log_dir, &slots, now);
                 let logs = slots.iter().zip(closed).map(|(slot, closed)| {
                     let mut partition = slot.lock();
-                    detach(&mut partition.log);
+                    partition.log.detach();
                     let marks = ShelfMarks {
                         log_start: partition.log.log_start_offset(),
                         high_watermark: partition.high_watermark(),

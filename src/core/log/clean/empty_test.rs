@@ -4,7 +4,7 @@ use super::clean_test::{clean, compacting, terms};
 use crate::{
     base::Offset,
     log::{
-        Log, Origin,
+        Cursor, Log, Origin, ReadLimits,
         fixture::{at, new_log, sim},
     },
     record::{BatchBuilder, BatchHeader, batch::batches},
@@ -31,7 +31,8 @@ fn cleaned(keys: &str) -> Log {
 fn consume(log: &mut Log, upper: Offset, max_bytes: usize) -> Vec<Vec<(Offset, i32)>> {
     let (mut responses, mut from) = (Vec::new(), 0);
     while from < upper {
-        let read = log.read_records(true, from..upper, max_bytes, true, at(2)).unwrap();
+        let limits = ReadLimits::new(upper, max_bytes, true, true).skipping_empty(true);
+        let read = Cursor::default().read(log, from, limits, at(2)).unwrap();
         let mut bytes = Vec::new();
         for slice in &read.slices {
             let mut part = vec![0; slice.len];

@@ -94,51 +94,52 @@ impl LogDir {
         Ok(())
     }
 
-/// Gives up the copy of `tp`, but keeps its files under the name of a stray, which a crash
-/// makes them. `unique` is a fresh id, and names them for [`Self::keep_set_aside`] or
-/// [`Self::drop_set_aside`].
-///
-/// # Errors
-/// `Full`, `Io`, `Offline`: it keeps its name.
-pub fn set_aside(&self, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
-    let Some(name) = self.futures().remove(tp) else { return Ok(()) };
-    self.check()?;
+    /// Gives up the copy of `tp`, but keeps its files under the name of a stray, which a crash
+    /// makes them. `unique` is a fresh id, and names them for [`Self::keep_set_aside`] or
+    /// [`Self::drop_set_aside`].
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`: it keeps its name.
+    pub fn set_aside(&self, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
+        let Some(name) = self.futures().remove(tp) else { return Ok(()) };
+        self.check()?;
 
-    let from = self.path().join(name);
-    let to = self.path().join(names::doomed_dir(tp, unique, Fate::Stray));
-    match self.fs().rename(&from, &to) {
-        Err(e) if is_missing(&e) => return Ok(()),
-        done => done.map_err(|e| self.fault("renaming", &from, e))?,
-    }
-    self.sync_dir(self.path())
-
-/// Reports a copy that was set aside as a stray.
-pub fn keep_set_aside(&self, tp: &TopicPartition, unique: Uuid) {
-    let stray = names::doomed_dir(tp, unique, Fate::Stray);
-    if matches!(self.fs().stat(&self.path().join(&stray)), Ok(Some(_))) {
-        tracing::warn!(
-            partition = %tp,
-            "Keeping the future replica as {stray}: the current one is offline, corrupt or gone"
-        );
-        self.note_stray(&stray);
+        let from = self.path().join(name);
+        let to = self.path().join(names::doomed_dir(tp, unique, Fate::Stray));
+        match self.fs().rename(&from, &to) {
+            Err(e) if is_missing(&e) => return Ok(()),
+            done => done.map_err(|e| self.fault("renaming", &from, e))?,
+        }
+        self.sync_dir(self.path())
     }
 
-/// Removes a copy that was set aside when `due` has come.
-///
-/// # Errors
-/// `Full`, `Io`, `Offline`: the next start finds a stray.
-pub fn drop_set_aside(&self,
-    tp: &TopicPartition,
-    unique: Uuid,
-    reason: Reason,
-    due: Mono,
-) -> Result<(), LogError> {
-    let stray = names::doomed_dir(tp, unique, Fate::Stray);
-    self.forget_stray(&stray);
-    self.delete_future(tp, &stray, unique, reason, due)
-}
-}
-}
+    /// Reports a copy that was set aside as a stray.
+    pub fn keep_set_aside(&self, tp: &TopicPartition, unique: Uuid) {
+        let stray = names::doomed_dir(tp, unique, Fate::Stray);
+        if matches!(self.fs().stat(&self.path().join(&stray)), Ok(Some(_))) {
+            tracing::warn!(
+                partition = %tp,
+                "Keeping the future replica as {stray}: the current one is offline, corrupt or gone"
+            );
+            self.note_stray(&stray);
+        }
+    }
+
+    /// Removes a copy that was set aside when `due` has come.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`: the next start finds a stray.
+    pub fn drop_set_aside(
+        &self,
+        tp: &TopicPartition,
+        unique: Uuid,
+        reason: Reason,
+        due: Mono,
+    ) -> Result<(), LogError> {
+        let stray = names::doomed_dir(tp, unique, Fate::Stray);
+        self.forget_stray(&stray);
+        self.delete_future(tp, &stray, unique, reason, due)
+    }
 }
 
 /// The producers of the records before `start`. A transaction stays open only if `log` shows that it
@@ -160,30 +161,30 @@ fn producers_at(
 }
 
 impl Log {
-/// Moves the start of this log to that of `current`, and begins it again there if it has no later
-/// record.
-///
-/// # Errors
-/// `Full`, `Io`, `Offline`.
-pub fn follow_start(&mut self, current: &mut Self, now: Now) -> Result<(), LogError> {
-    current.load(now)?;
-    let start = current.log_start;
-    let is_segment_base = current.segments.first().is_some_and(|first| first.base == start);
-    // Nothing confirms the copy's own producer state then: its last batches may have been truncated.
-    let is_spent = is_segment_base && self.end == start && self.log_start < start;
-    if self.end >= start && !is_spent {
-        return self.delete_below(start, Reason::FutureReplica, now).map(drop);
-    }
+    /// Moves the start of this log to that of `current`, and begins it again there if it has no
+    /// later record.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`.
+    pub fn follow_start(&mut self, current: &mut Self, now: Now) -> Result<(), LogError> {
+        current.load(now)?;
+        let start = current.log_start;
+        let is_segment_base = current.segments.first().is_some_and(|first| first.base == start);
+        // Nothing confirms the copy's own producer state then: its last batches may have been truncated.
+        let is_spent = is_segment_base && self.end == start && self.log_start < start;
+        if self.end >= start && !is_spent {
+            return self.delete_below(start, Reason::FutureReplica, now).map(drop);
+        }
 
-    // Transactions of remote records can end in the copy, which must index those that are aborted.
-    // A start inside a segment is that of the whole log, so no remote record precedes it.
-    let producers = match is_segment_base && current.config.tier.is_some() {
-        true => producers_at(current, start, now)?,
-        false => Vec::new(),
-    };
-    self.truncate_fully(start, None, Reason::FutureReplica, now)?;
-    self.adopt_producers(producers)
-}
+        // Transactions of remote records can end in the copy, which must index those that are aborted.
+        // A start inside a segment is that of the whole log, so no remote record precedes it.
+        let producers = match is_segment_base && current.config.tier.is_some() {
+            true => producers_at(current, start, now)?,
+            false => Vec::new(),
+        };
+        self.truncate_fully(start, None, Reason::FutureReplica, now)?;
+        self.adopt_producers(producers)
+    }
 
     /// Takes the place of `other`, both being logs of one partition: a flush of that one that is
     /// still under way proves nothing about this.

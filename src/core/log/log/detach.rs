@@ -7,16 +7,16 @@
 use super::{Log, Presence};
 use crate::log::error::LogError;
 
-/// Closes the files of `log` for good. Whatever needs them afterwards fails with `Offline`.
-pub fn detach(log: &mut Log) {
-    log.close_files();
-    log.segments.clear();
-    log.recent.clear();
-    log.integrity.postponed = None;
-    log.presence = Presence::Detached;
-}
-
 impl Log {
+    /// Closes the files of this log for good. Whatever needs them afterwards fails with `Offline`.
+    pub fn detach(&mut self) {
+        self.close_files();
+        self.segments.clear();
+        self.recent.clear();
+        self.integrity.postponed = None;
+        self.presence = Presence::Detached;
+    }
+
     pub(super) fn detached(&self) -> LogError {
         LogError::Offline { path: self.folder(), reason: "the replica was removed".to_owned() }
     }
@@ -45,7 +45,7 @@ mod tests {
         for n in 0..5 {
             append(&mut old, &Batch::of(1, 1500, n), n).unwrap();
         }
-        detach(&mut old);
+        old.detach();
         old.dir.delete_log(&old.tp, Reason::NoLeaderEpoch, Uuid([1; 16]), at(0).mono).unwrap();
 
         let (dir, tp) = (old.dir.clone(), old.tp.clone());

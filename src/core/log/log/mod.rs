@@ -8,7 +8,7 @@
 pub(super) mod append;
 pub(super) mod clean;
 pub(super) mod close;
-pub(super) mod detach;
+mod detach;
 pub(super) mod flush;
 mod home;
 mod journaled;
@@ -199,8 +199,12 @@ impl Log {
         full.map_or(Ok(log), Err)
     }
 
-    /// See [`crate::log::open_or_defer`].
-    pub(super) fn open_or_defer(
+    /// As [`Log::open_expecting`], but `Full` comes with a log that each use tries to load again.
+    /// Until then its end is only the expected one, which is no basis for a vote or an offline tool.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
+    pub fn open_or_defer(
         dir: Arc<LogDir>,
         init: LogInit,
         expected: Expected,

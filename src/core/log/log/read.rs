@@ -2,8 +2,6 @@
 //! `UnifiedLog.fetchOffsetByTimestamp`). Every batch is verified before it is served, except those
 //! that were appended or verified a moment ago.
 
-use std::ops::Range;
-
 use super::{
     Home, Log,
     verified::{Cursor, SKIPPED_MAX, Skipped},
@@ -78,24 +76,6 @@ impl Log {
             Limits::new(upper, max_bytes, at_least_one, may_wait),
             now,
         )
-    }
-
-    /// As [`Log::read_if`], for a consumer: without batches that have no records, on which kafka-go
-    /// panics or hangs. If nothing else follows, the last of them is returned, so that the
-    /// consumer's position reaches the end.
-    ///
-    /// # Errors
-    /// As there.
-    pub fn read_records(
-        &mut self,
-        may_wait: bool,
-        offsets: Range<Offset>,
-        max_bytes: usize,
-        at_least_one: bool,
-        now: Now,
-    ) -> Result<ReadSlices, LogError> {
-        let limits = Limits::new(offsets.end, max_bytes, at_least_one, may_wait);
-        Cursor::default().read(self, offsets.start, limits.skipping_empty(true), now)
     }
 
     pub(super) fn read_limited(
@@ -380,7 +360,8 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// See [`Log::read_records`].
+    /// For a consumer: without batches that have no records, on which kafka-go panics or hangs. If
+    /// nothing else follows, the last of them is returned, so that its position reaches the end.
     #[must_use]
     pub const fn skipping_empty(self, skips_empty: bool) -> Self {
         Self { skips_empty, ..self }

@@ -4,31 +4,14 @@
 //! unloaded, and each use tries again. Giving up would leave the replica offline until a restart,
 //! and an election might wait for it for ever.
 
-use std::sync::Arc;
-
 use crate::{
     base::Now,
     log::{
-        LogDir, LogError, LogInit, Recovery,
-        integrity::{Expected, Outline},
+        LogError, Recovery,
+        integrity::Expected,
         log::{Log, Presence},
     },
 };
-
-/// As [`Log::open_expecting`], but `Full` comes with a log that each use tries to load again.
-/// Until then its end is only the expected one, which is no basis for a vote or an offline tool.
-///
-/// # Errors
-/// As [`Log::open`].
-pub fn open_or_defer(
-    dir: Arc<LogDir>,
-    init: LogInit,
-    expected: Expected,
-    outline: Outline,
-    now: Now,
-) -> Result<(Log, Option<LogError>), LogError> {
-    Log::open_or_defer(dir, init, expected, outline, now)
-}
 
 impl Log {
     /// Whether a full disk has kept this log from being loaded, so that it may end later than it
