@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::format::json_flag;
 use vltava_client::files::FILE_BYTES_MAX;
-pub use vltava_client::files::{environment, read_properties, read_text};
+pub use vltava_client::files::{environment, read_lossy, read_properties, read_text};
 
 /// The version of Kafka whose tools these stand for: scripts read it from `--version`.
 pub const KAFKA_VERSION: &str = "4.4.0";

@@ -106,7 +106,7 @@ fn existing(name: &str) -> Result<PathBuf, String> {
 
 /// With the placeholders of config providers, so that their secrets are not copied.
 fn unresolved(file: &Path) -> Result<BTreeMap<String, String>, String> {
-    let entries = properties::strict(&args::read_text(file, FILE_BYTES_MAX)?);
+    let entries = properties::strict(&args::read_lossy(file, FILE_BYTES_MAX)?);
     let entries = entries.map_err(|e| format!("{}:{}: {}", file.display(), e.line, e.rule))?;
     Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use vltava_client::files::host_sources;
 
-use super::args::read_text;
+use super::args::read_lossy;
 use crate::config::{Problem, ServerConfig, Sources, load::Problems};
 
 /// Longest configuration file, in bytes.
@@ -35,7 +35,7 @@ pub fn load_with<T>(
     overrides: Vec<String>,
     load: fn(&Sources<'_>) -> Result<T, Problems>,
 ) -> Result<T, String> {
-    let text = read_text(path, CONFIG_BYTES_MAX)?;
+    let text = read_lossy(path, CONFIG_BYTES_MAX)?;
     let name = path.display().to_string();
     let sources = Sources { path: &name, text: &text, overrides, ..host_sources() };
     load(&sources).map_err(|problems| problems.to_string())

@@ -129,13 +129,9 @@ fn a_file_means_the_same_however_it_was_saved_and_typed() {
     same("Notepad, UTF-8", marked.clone().into_bytes(), false);
     same("Notepad, Unicode", utf16(&marked, u16::to_le_bytes), false);
     same("Notepad, Unicode big endian", utf16(&marked, u16::to_be_bytes), false);
-    same("UTF-16 without a mark", utf16(&windows, u16::to_le_bytes), false);
     same("old Macintosh", plain.replace('\n', "\r").into_bytes(), false);
-    same("DOS", format!("{windows}\u{1a}").into_bytes(), false);
+    same("DOS", format!("{windows}\u{1a}").into_bytes(), true);
     same("GBK in comments", [b"# \xca\xfd\xbe\xdd\n", plain.as_bytes()].concat(), false);
-    same("non-breaking spaces", plain.replace('=', "\u{a0}=\u{a0}").into_bytes(), true);
-    same("zero-width spaces", plain.replace('=', "=\u{200b}").into_bytes(), true);
-    same("full-width equals", plain.replace('=', "＝").into_bytes(), true);
     let lines = |form: &dyn Fn(&str, &str) -> String| -> Vec<u8> {
         let line = |line: &str| match line.split_once('=') {
             Some((key, value)) if !line.starts_with('#') => form(key, value),
@@ -150,7 +146,23 @@ fn a_file_means_the_same_however_it_was_saved_and_typed() {
     same("a heading", format!("[server]\n{plain}").into_bytes(), true);
     same("a title", format!("My Kafka server\n{plain}").into_bytes(), true);
     same("comments as in C", plain.replace('#', "//").into_bytes(), true);
-    same("full-width comments", plain.replace('#', "＃").into_bytes(), true);
+
+    for (bytes, rule) in [
+        (utf16(&windows, u16::to_le_bytes), "save the file as UTF-8"),
+        (
+            [plain.as_bytes(), b"\nbroker.rack=Z\xfcrich"].concat(),
+            "broker.rack: is not valid UTF-8",
+        ),
+        (plain.replace('=', "\u{a0}=\u{a0}").into_bytes(), "non-breaking"),
+        (plain.replace('=', "=\u{200b}").into_bytes(), "invisible"),
+        (plain.replace('=', "＝").into_bytes(), "full-width"),
+        (plain.replace('#', "＃").into_bytes(), "full-width"),
+    ] {
+        let text = text::decode(bytes);
+        let sources = Sources { path: "server.properties", text: &text, ..Sources::default() };
+        let error = ServerConfig::load(&sources).unwrap_err().to_string();
+        assert!(error.contains("server.properties:") && error.contains(rule), "{rule}: {error}");
+    }
 }
 
 /// Runs the binary in a pod beside a service named `vltava`.
@@ -182,7 +194,7 @@ fn a_file_from_notepad_is_formatted_beside_services_of_kubernetes() {
     let (fine, text) = beside_a_service(&["storage", "format", "-t", "some-id", "-c", file]);
     assert!(fine, "{text}");
     let meta = data.join("meta.properties");
-    notepad(&meta, &fs::read_to_string(&meta).unwrap());
+    notepad(&meta, &format!("\u{feff}{}", fs::read_to_string(&meta).unwrap()));
     let (fine, text) = beside_a_service(&["storage", "info", "-c", file]);
     assert!(fine && text.contains("cluster.id=some-id"), "{text}");
 }

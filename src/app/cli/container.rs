@@ -31,7 +31,7 @@ use crate::{
     os::OsFs,
     telemetry,
     tools::{
-        args::{environment, read_text},
+        args::{environment, read_lossy},
         health_check,
         output::fail,
         server_file,
@@ -140,7 +140,7 @@ fn check() -> Result<(), String> {
 }
 
 fn read_config(path: impl AsRef<Path>) -> Result<String, String> {
-    read_text(path.as_ref(), server_file::CONFIG_BYTES_MAX)
+    read_lossy(path.as_ref(), server_file::CONFIG_BYTES_MAX)
 }
 
 /// The copy of a generated file, by which later edits are recognized.
@@ -209,7 +209,7 @@ fn create_topics(config: &ServerConfig, mut topics: Vec<InitialTopic>) {
 
 /// Where something is mounted, as far as this process can see it.
 fn mounts() -> Vec<PathBuf> {
-    let text = read_text(Path::new(MOUNTS), MOUNTS_BYTES_MAX).unwrap_or_default();
+    let text = read_lossy(Path::new(MOUNTS), MOUNTS_BYTES_MAX).unwrap_or_default();
     let points = text.lines().filter_map(|line| line.split(' ').nth(4));
     points.map(|point| PathBuf::from(point.replace("\\040", " "))).collect()
 }

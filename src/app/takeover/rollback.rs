@@ -473,7 +473,7 @@ mod tests {
              listeners=PLAINTEXT://a:1,CONTROLLER://a:2\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.voters=1@a:2\n"
         );
-        let decoded = properties::decode(text.clone().into_bytes());
+        let decoded = properties::decode(&text);
         let sources = Sources { path: "f", text: &decoded, ..Sources::default() };
         let (config, _) = ServerConfig::load(&sources).unwrap();
         let (raw, mut out) = (load::raw(&sources, false).unwrap(), Findings::default());

@@ -209,7 +209,7 @@ pub fn upgraded(text: Vec<u8>) -> Vec<u8> {
 
 /// As [`upgraded`]; a file without a cluster id gets `cluster_id`.
 pub(super) fn upgraded_in(cluster_id: Option<&str>, text: Vec<u8>) -> Vec<u8> {
-    match MetaProperties::parse(&properties::decode(text.clone())) {
+    match MetaProperties::parse(&properties::decode(&text)) {
         Ok(meta) if meta.version == 0 => {
             let cluster_id = meta.cluster_id.or_else(|| cluster_id.map(str::to_owned));
             let meta = MetaProperties { version: 1, cluster_id, ..meta }.text(0);

@@ -55,7 +55,7 @@ fn login(properties: &BTreeMap<String, String>, options: &str) -> Result<Arc<Log
     let (origin, module) = match (properties.get(key), jaas::file_of(options)) {
         (Some(text), _) => (key.to_owned(), jaas::parse_module(text)),
         (None, Some(path)) => {
-            let text = files::read_text(Path::new(path), JAAS_BYTES_MAX)
+            let text = files::read_lossy(Path::new(path), JAAS_BYTES_MAX)
                 .map_err(|why| format!("java.security.auth.login.config in KAFKA_OPTS: {why}"))?;
             let text = jaas::expand_properties(&text, &files::environment());
             (path.to_owned(), text.and_then(|text| client_entry(&text, by)))

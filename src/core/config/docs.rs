@@ -74,12 +74,13 @@ Only providers in the broker's static configuration resolve it, and the cluster 
 placeholder. Limit the providers with `allowed.paths` and `allowlist.pattern`. Other dynamic values
 stay literal, because clients can read them back.
 
-Save the file as UTF-8; UTF-16 and Latin-1 are also accepted. Kafka always reads Latin-1, so write
-non-ASCII characters in passwords as Unicode escapes if both read the file.
+Save the file as UTF-8, or as UTF-16 with a byte-order mark. Comments may be in any encoding, but a
+value in Latin-1 or another code page is an error that names its line and key. Kafka always reads
+Latin-1, so write non-ASCII characters as Unicode escapes if both read the file.
 
-Quoted values, trailing comments, full-width characters and upper-case keys are corrected with a
-warning; Kafka reads them literally. Passwords, JAAS settings and rules with patterns are never
-corrected.
+Quoted values, trailing comments and upper-case keys are corrected with a warning; Kafka reads them
+literally. Passwords, JAAS settings and rules with patterns are never corrected. Full-width signs,
+non-breaking or invisible spaces, and Windows paths are errors.
 
 The *change* column shows how a key is updated:
 

@@ -1,8 +1,12 @@
 //! Login modules in Java's syntax: `Class flag key=value key="quoted value";`. One stands in
 //! `sasl.jaas.config`, several in the named sections of a JAAS file (`JaasConfig.java`, the JDK's
 //! `ConfigFile`). Text in, values out.
+//!
+//! Not a crate: the syntax must match the JDK's, and no error may quote a value.
 
 use std::{collections::BTreeMap, fmt, iter::Peekable, str::Chars, vec::IntoIter};
+
+use super::load::text;
 
 /// Text that nothing prints.
 #[derive(Clone, PartialEq, Eq)]
@@ -223,7 +227,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                 out.push(Token::Word(word));
             }
             '#' => {
-                let line = text.matches('\n').count() + 1 - rest.filter(|c| *c == '\n').count();
+                let line = line_of(text, rest);
                 return Err(format!(
                     "found # on line {line}: JAAS comments start with //, and a value with # \
                      must be quoted"
@@ -231,8 +235,28 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
             }
             c => out.push(Token::Sign(c)),
         }
+
+        // Only comments may be in another encoding.
+        let rule = match out.last() {
+            Some(Token::Sign('\0')) => text::HAS_NUL,
+            Some(Token::Sign(char::REPLACEMENT_CHARACTER)) => text::NOT_TEXT,
+            Some(Token::Word(word)) if !text::is_valid(word) => text::NOT_TEXT,
+            _ => continue,
+        };
+        let line = line_of(text, rest);
+        return Err(match &out[..] {
+            [.., Token::Word(option), Token::Sign('='), _] => {
+                format!("{option} on line {line} {rule}")
+            }
+            _ => format!("line {line} {rule}"),
+        });
     }
     Ok(out)
+}
+
+/// The line of `text` on which `rest` begins.
+fn line_of(text: &str, rest: impl Iterator<Item = char>) -> usize {
+    text.matches('\n').count() + 1 - rest.filter(|c| *c == '\n').count()
 }
 
 /// What stands between quotation marks; a backslash takes the next sign as it is, or as a control
@@ -260,6 +284,14 @@ fn quoted(mark: char, rest: &mut Peekable<Chars<'_>>) -> Result<String, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_comments_may_be_in_another_encoding() {
+        let parse = |bytes: &[u8]| parse_sections(&text::decode(bytes));
+        assert!(parse(b"// f\xfcr\nA { /* \xe9 */ M required; };").is_ok());
+        let error = parse(b"A { M required\npassword=\"s\xe9cret\";\n};").unwrap_err();
+        assert_eq!(error, format!("password on line 2 {}", text::NOT_TEXT));
+    }
 
     const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 

@@ -19,7 +19,7 @@ const HEAD: &str = "apiVersion: kafka.strimzi.io/v1beta2\nkind: KafkaTopic\nmeta
 
 fn diff(yaml: &str, state: &State, prune: &[&str]) -> Vec<String> {
     let mut files = Manifest::default();
-    assert_eq!(files.read("f", &text::decode(yaml.into()), None), [""; 0], "{yaml}");
+    assert_eq!(files.read("f", &text::decode(yaml), None), [""; 0], "{yaml}");
     let options = Options {
         prune: prune.iter().map(|text| Scope::parse(text).unwrap()).collect(),
         ..Options::default()

@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{args::read_text, base::ports::Fs as _, os::OsFs};
+use crate::{args::read_lossy, base::ports::Fs as _, os::OsFs};
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The advice for Kustomize, whose patches change what the other files mean.
@@ -132,7 +132,7 @@ impl Scan {
                 Ok(())
             }
             Format::Text => {
-                match read_text(path, FILE_BYTES_MAX).map(|text| text.contains("apiVersion")) {
+                match read_lossy(path, FILE_BYTES_MAX).map(|text| text.contains("apiVersion")) {
                     Ok(false) => {}
                     Ok(true) => {
                         self.skip(path, "it seems to have resources: rename it to .yaml or .json");
@@ -178,7 +178,7 @@ impl Scan {
         if self.visited.contains(&canonical(path)) {
             return Ok(());
         }
-        let text = read_text(path, FILE_BYTES_MAX)?;
+        let text = read_lossy(path, FILE_BYTES_MAX)?;
         if text.trim().is_empty() {
             let why = "the file is empty, as after a failed rendering; \
                 if that is meant, put a comment in it";

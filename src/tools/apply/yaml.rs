@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, fmt, rc::Rc, str::FromStr};
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
+use crate::config::load::text::{NOT_TEXT, is_valid};
+
 const DEPTH_MAX: usize = 64;
 /// The bytes of a file with its aliases expanded.
 const WEIGHT_MAX: usize = 256 << 20;
@@ -58,6 +60,8 @@ struct Loader<'a> {
     /// With their weights.
     anchors: BTreeMap<usize, (Value, usize)>,
     weight: usize,
+    /// Whether the file has invalid bytes, which only comments may have.
+    is_malformed: bool,
 }
 
 impl Loader<'_> {
@@ -90,6 +94,9 @@ impl Loader<'_> {
                 return Err(format!(
                     "{file}:{line}: tags are not supported: quote a value that begins with !"
                 ));
+            }
+            Event::Scalar(text, ..) if self.is_malformed && !is_valid(&text) => {
+                return Err(format!("{file}:{line}: {NOT_TEXT}"));
             }
             Event::Scalar(text, style, anchor, _) => {
                 self.weight += text.len();
@@ -154,12 +161,20 @@ impl Loader<'_> {
 pub(super) fn documents(file: &str, text: &str) -> Result<Vec<Field>, String> {
     // The parser would take it for the end of the file.
     if let Some(line) = text.lines().position(|line| line.contains('\0')) {
-        return Err(format!("{file}:{}: invalid YAML: it has a zero byte", line + 1));
+        return Err(format!(
+            "{file}:{}: invalid YAML: it has a zero byte; save the file as UTF-8",
+            line + 1
+        ));
     }
     // Files that were concatenated each have their byte order mark.
     let text = text.replace("\n\u{feff}", "\n");
-    let mut loader =
-        Loader { events: Parser::new_from_str(&text), file, anchors: BTreeMap::new(), weight: 0 };
+    let mut loader = Loader {
+        events: Parser::new_from_str(&text),
+        file,
+        anchors: BTreeMap::new(),
+        weight: 0,
+        is_malformed: !is_valid(&text),
+    };
     let root = Field {
         place: Place { file: file.into(), ..Place::default() },
         value: Value::Null,
@@ -340,7 +355,7 @@ pub(super) fn quoted(text: &str) -> String {
 }
 
 fn is_special(c: char) -> bool {
-    c.is_control() || "\u{2028}\u{2029}\u{feff}\u{fffe}\u{ffff}".contains(c)
+    c.is_control() || "\u{2028}\u{2029}\u{feff}\u{fffd}\u{fffe}\u{ffff}".contains(c)
 }
 
 /// Lines of text, without the blanks around them.

@@ -26,7 +26,7 @@ pub(super) fn of_client(file: Option<&Path>, pairs: &[String]) -> Result<Propert
 pub(super) fn of_text(file: Option<&Path>, pairs: &[String]) -> Result<Properties, String> {
     let mut all = Properties::new();
     if let Some(path) = file {
-        let text = args::read_text(path, FILE_BYTES_MAX)?;
+        let text = args::read_lossy(path, FILE_BYTES_MAX)?;
         let entries = properties::strict(&text)
             .map_err(|e| format!("{}:{}: {}", path.display(), e.line, e.rule))?;
         all.extend(entries.into_iter().map(|e| (e.key, e.value)));

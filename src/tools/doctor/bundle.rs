@@ -9,7 +9,7 @@ use std::{fmt::Debug, fs::OpenOptions, io, os::unix::fs::OpenOptionsExt as _, pa
 use crate::{
     admin::{Admin, AdminError, configs::Kind, partitions::address},
     apply::state::State,
-    args::read_text,
+    args::read_lossy,
     client::partial::Gaps,
     config::{ServerConfig, keys, load::split_listener_prefix},
     wire::{api::cluster::DescribeLogDirsRequest, manage::ManageRequest},
@@ -64,7 +64,7 @@ impl Bundle {
         self.add(
             "host",
             HOST_FILES
-                .map(|file| read_text(Path::new(file), 1 << 20).unwrap_or_else(|why| why))
+                .map(|file| read_lossy(Path::new(file), 1 << 20).unwrap_or_else(|why| why))
                 .join("\n"),
         );
     }

@@ -91,7 +91,7 @@ fn metadata_directory(properties: &BTreeMap<String, String>) -> Result<String, A
 
 fn directory_id(directory: &Path) -> Result<Uuid, AdminError> {
     let path = directory.join(META_PROPERTIES);
-    let text = args::read_text(&path, META_PROPERTIES_BYTES_MAX).map_err(|e| {
+    let text = args::read_lossy(&path, META_PROPERTIES_BYTES_MAX).map_err(|e| {
         let directory = directory.display();
         AdminError::Usage(format!("Unable to read meta.properties from {directory}: {e}"))
     })?;

@@ -1,16 +1,18 @@
-//! The lines of a file as editors and shells save it: UTF-8, UTF-16 or UTF-32, with any line ending.
+//! The lines of a file, with any line ending: UTF-8, or UTF-16 if a byte-order mark says so.
 //!
-//! The reader of config files does not fit: it needs the whole file, and it guesses or replaces what is
-//! not Unicode, which would change records.
+//! Invalid bytes are an error. `encoding_rs_io` would replace those of UTF-16, and so change records.
 
 use std::{
-    io::{self, BufReader, Cursor, Read},
+    io::{self, BufRead as _, BufReader, Read},
+    mem,
     path::Path,
 };
 
+use encoding_rs::{DecoderResult, UTF_8};
 use tokio::sync::mpsc;
 
 const LINE_BYTES_MAX: usize = 128 << 20;
+const BUFFER_BYTES: usize = 32 << 10;
 const NOT_TEXT: &str = "it is not Unicode text: save the file as UTF-8, or write binary values as \
                         base64 in JSON Lines";
 
@@ -37,90 +39,80 @@ pub(super) fn open(file: Option<&Path>) -> Result<Lines, String> {
     Ok(lines)
 }
 
-/// A code unit.
-#[derive(Clone, Copy)]
-struct Unit {
-    bytes: usize,
-    is_big_endian: bool,
-}
-
-impl Unit {
-    /// By the byte-order mark, or by the zeros of two ASCII characters.
-    fn detect(head: &[u8]) -> Self {
-        let bytes = match head {
-            [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff] => 4,
-            [0xff, 0xfe, ..]
-            | [0xfe, 0xff, ..]
-            | [9..127, 0, 9..127, 0]
-            | [0, 9..127, 0, 9..127] => 2,
-            _ => 1,
-        };
-        Self { bytes, is_big_endian: matches!(head, [0 | 0xfe, ..]) }
-    }
-
-    fn value(self, bytes: &[u8]) -> u32 {
-        let append = |value: u32, byte: &u8| value << 8 | u32::from(*byte);
-        if self.is_big_endian {
-            bytes.iter().fold(0, append)
-        } else {
-            bytes.iter().rfold(0, append)
-        }
-    }
-
-    fn decode(self, line: &[u8]) -> io::Result<String> {
-        let units = line.chunks(self.bytes).map(|bytes| self.value(bytes));
-        let text: Option<String> = match self.bytes {
-            1 => String::from_utf8(line.to_vec()).ok(),
-            size if !line.len().is_multiple_of(size) => None,
-            2 => char::decode_utf16(units.map(|unit| unit as u16)).map(Result::ok).collect(),
-            _ => units.map(char::from_u32).collect(),
-        };
-        let text =
-            text.filter(|text| !text.contains('\0')).ok_or_else(|| io::Error::other(NOT_TEXT))?;
-
-        // Concatenated files have a mark at the start of each.
-        Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
-    }
-}
-
 /// Gives each line to `accept` as soon as it has ended, until that returns false.
-fn split(mut input: impl Read, mut accept: impl FnMut(String) -> bool) -> io::Result<()> {
-    // A line that somebody types may have only two bytes.
-    let mut head = Vec::new();
-    input.by_ref().take(2).read_to_end(&mut head)?;
-    if head.is_empty() {
-        return Ok(());
-    } else if head.contains(&0) || head.contains(&0xff) {
-        input.by_ref().take(2).read_to_end(&mut head)?;
-    }
-    let unit = Unit::detect(&head);
+fn split(input: impl Read, mut accept: impl FnMut(String) -> bool) -> io::Result<()> {
+    let (mut input, mut decoder) = (BufReader::new(input), UTF_8.new_decoder());
+    let mut text = String::with_capacity(BUFFER_BYTES);
+    let (mut line, mut previous) = (String::new(), None);
+    loop {
+        let bytes = match input.fill_buf() {
+            Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
+            other => other?,
+        };
+        let is_last = bytes.is_empty();
+        text.clear();
+        let (result, read) =
+            decoder.decode_to_string_without_replacement(bytes, &mut text, is_last);
+        input.consume(read);
 
-    let mut line = Vec::new();
-    let mut complete = 0;
-    let mut previous = None;
-    for byte in BufReader::new(Cursor::new(head).chain(input)).bytes() {
-        line.push(byte?);
-        if line.len() < complete + unit.bytes {
-            continue;
+        for c in text.chars() {
+            match (previous.replace(c), c) {
+                // Concatenated files have a byte-order mark at the start of each.
+                (Some('\r'), '\n') | (Some('\r' | '\n'), '\u{feff}') => {}
+                (_, '\r' | '\n') => {
+                    if !accept(mem::take(&mut line)) {
+                        return Ok(());
+                    }
+                }
+                (_, '\0') => return Err(io::Error::other(NOT_TEXT)),
+                _ => line.push(c),
+            }
+        }
+
+        if matches!(result, DecoderResult::Malformed(..)) {
+            return Err(io::Error::other(NOT_TEXT));
         } else if line.len() > LINE_BYTES_MAX {
             return Err(io::Error::other(format!("it is longer than {LINE_BYTES_MAX} bytes")));
-        }
-
-        let current = char::from_u32(unit.value(&line[complete..]));
-        if matches!(current, Some('\r' | '\n')) {
-            let is_second_half = previous == Some('\r') && current == Some('\n');
-            if !is_second_half && !accept(unit.decode(&line[..complete])?) {
-                return Ok(());
+        } else if is_last {
+            if !line.is_empty() {
+                accept(line);
             }
-            line.clear();
+            return Ok(());
         }
-        previous = current;
-        complete = line.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lines, and whether all of the input was valid.
+    fn lines(bytes: &[u8]) -> (Vec<String>, bool) {
+        let mut all = Vec::new();
+        let result = split(bytes, |line| {
+            all.push(line);
+            true
+        });
+        (all, result.is_ok())
     }
 
-    // DOS ends a file with Ctrl-Z.
-    if !line.is_empty() {
-        accept(unit.decode(&line)?.trim_end_matches('\u{1a}').to_owned());
+    #[test]
+    fn valid_text_is_unchanged() {
+        let long = "č😀".repeat(BUFFER_BYTES);
+        let text = format!("\u{feff}{long}\r\n\n\u{fffd}\rend\u{1a}");
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            let (all, is_valid) = lines(bytes);
+            assert!(is_valid && all == [long.as_str(), "", "\u{fffd}", "end\u{1a}"]);
+        }
     }
-    Ok(())
+
+    #[test]
+    fn invalid_text_ends_the_input_after_the_lines_before_it() {
+        for bytes in
+            [&b"a\ncaf\xe9\nb\n"[..], b"a\n\xc3", b"a\nb\0\n\0", b"\xff\xfea\0\n\0\x3d\xd8\n\0"]
+        {
+            assert_eq!(lines(bytes), (vec!["a".to_owned()], false), "{bytes:?}");
+        }
+    }
 }

@@ -122,7 +122,7 @@ fn read_files(dir: &Path) -> Result<Option<Files>, String> {
     let paths = (1..=NODES_MAX).map(|id| layout::server_file(dir, id));
     let texts: Vec<_> = paths
         .take_while(|path| exists(path))
-        .map(|path| args::read_text(&path, CONFIG_BYTES_MAX))
+        .map(|path| args::read_lossy(&path, CONFIG_BYTES_MAX))
         .collect::<Result<_, _>>()?;
 
     // What is left of a cluster must not be taken for a new one, which could be open to all.

@@ -23,7 +23,7 @@ use crate::{
     security::tls::Server,
     takeover, telemetry,
     tools::{
-        args::{environment, read_text},
+        args::{environment, read_lossy, read_text},
         output::note,
         server_file::CONFIG_BYTES_MAX,
     },
@@ -66,7 +66,7 @@ fn with_sources<T>(
     then: impl FnOnce(&Sources<'_>, &Keys) -> Result<T, String>,
 ) -> Result<T, String> {
     let path = format!("{DIRECTORY}/server.config");
-    let text = read_text(Path::new(&path), CONFIG_BYTES_MAX)?;
+    let text = read_lossy(Path::new(&path), CONFIG_BYTES_MAX)?;
     let mut environment = environment();
     // The operator always sets it, so its warning would name nothing to fix.
     environment.retain(|(name, _)| name != "KAFKA_HEAP_OPTS");

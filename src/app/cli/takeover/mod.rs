@@ -168,7 +168,7 @@ fn with_sources<T>(
             format!("{e}\n(without -c FILE, the node is configured as by vltava container)")
         });
     };
-    let (path, text) = (file.display().to_string(), args::read_text(file, CONFIG_BYTES_MAX)?);
+    let (path, text) = (file.display().to_string(), args::read_lossy(file, CONFIG_BYTES_MAX)?);
     connected(&Sources { path: &path, text: &text, ..host_sources() })
 }
 

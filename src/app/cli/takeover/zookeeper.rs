@@ -24,7 +24,7 @@ use crate::{
         single::{Broker, CLAIM, Verdict},
         zookeeper::{CONSUMERS, ROOTS, Znode, Znodes},
     },
-    tools::args::{environment, read_text},
+    tools::args::{environment, read_lossy, read_text},
 };
 
 const CONTROLLER_EPOCH: &str = "/controller_epoch";
@@ -102,7 +102,7 @@ fn sasl_login(
     let Some(file) = file.filter(|_| jvm.get("zookeeper.sasl.client") != Some(&"false")) else {
         return Ok(None);
     };
-    let text = read_text(Path::new(file), FILE_BYTES_MAX)?;
+    let text = read_lossy(Path::new(file), FILE_BYTES_MAX)?;
     let sections =
         jaas::expand_properties(&text, environment).and_then(|text| jaas::parse_sections(&text));
     let sections = sections.map_err(|e| format!("{file}: {e}"))?;

@@ -116,31 +116,14 @@ pub fn server_synonyms(name: &str) -> &'static [&'static str] {
 /// The key that looks most like `name`, if one is near enough to be meant.
 #[must_use]
 pub fn nearest(name: &str) -> Option<&'static str> {
+    // A client may send a name of any length.
+    let name: String = name.chars().take(200).collect();
     let limit = (name.chars().count() / 4).clamp(1, 6);
     server_keys()
-        .map(|k| (distance(name, k.name), k.name))
+        .map(|k| (strsim::osa_distance(&name, k.name), k.name))
         .filter(|(d, _)| *d <= limit)
         .min()
         .map(|(_, n)| n)
-}
-
-/// Edits (insert, delete, replace, swap of neighbours) that turn `a` into `b`.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().take(200).collect(), b.chars().collect());
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, y) in b.iter().enumerate() {
-            let mut best = (last[j] + usize::from(x != y)).min(last[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last[b.len()]
 }
 
 #[cfg(test)]

@@ -195,7 +195,7 @@ pub(super) fn settings(sources: &Sources<'_>, reader: &mut Reader) -> Vec<Given>
 pub(super) fn value_in(files: Option<&dyn Fs>, path: &str) -> Result<String, String> {
     let Some(files) = files else { return Err(format!("{path} cannot be read here")) };
     let bytes = files.read(Path::new(path), VALUE_BYTES_MAX).map_err(|e| format!("{path}: {e}"))?;
-    Ok(text::decode(bytes).trim_end_matches(['\r', '\n']).to_owned())
+    Ok(text::decode_strict(path, &bytes)?.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// The variables among `origins`, each once: one may give a key under two names.

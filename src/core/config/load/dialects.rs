@@ -274,7 +274,7 @@ pub fn initial_topics(sources: &Sources<'_>) -> Result<Vec<InitialTopic>, String
 /// One line: the file is malformed, or a key was removed, which its variable would set again.
 pub fn edits(path: &str, generated: &str, text: &str) -> Result<Vec<String>, String> {
     let parse = |text| -> Result<BTreeMap<_, _>, String> {
-        let entries = properties::parse(text).map_err(|e| format!("{path}:{}: {}", e.line, e.rule));
+        let entries = properties::read(text).map_err(|e| format!("{path}:{}: {}", e.line, e.rule));
         Ok(entries?.into_iter().map(|entry| (entry.key, entry.value)).collect())
     };
     let (before, after) = (parse(generated)?, parse(text)?);

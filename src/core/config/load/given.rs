@@ -6,12 +6,16 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     Origin, Problem, Sources, container, environment, key_of,
-    meant::meant,
+    meant::{is_text, meant},
     properties,
     providers::{BadProvider, Providers},
-    typed::Note,
+    text,
+    typed::unquoted,
 };
 use crate::config::keys::ignored;
+
+/// The error for invalid text that does not come from a file.
+pub const NOT_UTF_8: &str = "the value is not valid UTF-8: convert it to UTF-8";
 
 /// A key and its value as some source gives it.
 pub(super) struct Given {
@@ -35,6 +39,7 @@ pub fn client_properties(
 ) -> Result<(BTreeMap<String, String>, Vec<String>), String> {
     let mut reader = Reader::default();
     let given = reader.file(sources.path, sources.text);
+    let given = reader.checked(given);
     let given: Vec<Given> = given.into_iter().filter_map(|g| reader.meant(g)).collect();
     let mut out = BTreeMap::new();
     match Providers::new(&by_name(&given), sources) {
@@ -74,6 +79,17 @@ impl Reader {
 
     /// What the sources of a server give, the weakest first.
     pub(super) fn server(&mut self, sources: &Sources<'_>) -> Vec<Given> {
+        // Some variables are used without becoming a setting, such as the passwords of users.
+        for (variable, value) in &sources.environment {
+            if sources.container.is_some()
+                && variable.starts_with("KAFKA_")
+                && !text::is_valid(value)
+            {
+                self.problems.push(Problem::of_all(format!("environment {variable}: {NOT_UTF_8}")));
+                return Vec::new();
+            }
+        }
+
         let mut given = self.file(sources.path, sources.text);
         if sources.container.is_some() {
             given.extend(container::settings(sources, self));
@@ -81,6 +97,7 @@ impl Reader {
         self.environment(&sources.environment, &mut given);
         self.problems.extend(container::contradictions(&given));
         self.arguments(&sources.overrides, &mut given);
+        let given = self.checked(given);
         // Keys of other programs have values by their own rules.
         let ours = |g: &Given| key_of(&spelled(&g.name)).is_some();
         given.into_iter().filter_map(|g| if ours(&g) { self.meant(g) } else { Some(g) }).collect()
@@ -94,20 +111,37 @@ impl Reader {
     }
 
     fn file(&mut self, path: &str, text: &str) -> Vec<Given> {
-        let (entries, notes) = match properties::read(text) {
+        let entries = match properties::read(text) {
             Ok(read) => read,
             Err(e) => {
                 self.problems.push(Problem::of_all(format!("{path}:{}: {}", e.line, e.rule)));
                 return Vec::new();
             }
         };
-        self.warnings.extend(told_once(path, &notes));
         let path: Arc<str> = path.into();
         let given = |e: properties::Entry| {
             let origin = Origin::File { path: Arc::clone(&path), line: e.line };
             Given { name: e.key, value: e.value, origin }
         };
         entries.into_iter().map(given).collect()
+    }
+
+    /// Reports and drops the values that are not valid text, and removes quotes around keys.
+    fn checked(&mut self, mut given: Vec<Given>) -> Vec<Given> {
+        given.retain_mut(|Given { name, value, origin }| {
+            if let Some(inner) = unquoted(name).map(str::to_owned) {
+                self.warnings.push(format!("{origin}: quotes around the key are ignored"));
+                *name = inner;
+            }
+            if text::is_valid(value) || is_text(&spelled(name), value) {
+                return true;
+            }
+            let is_file = matches!(origin, Origin::File { .. });
+            let rule = if is_file { text::NOT_TEXT } else { NOT_UTF_8 };
+            self.problem(Some(origin.clone()), name, None, rule.to_owned());
+            false
+        });
+        given
     }
 
     /// Settings of the environment. What others set under the same prefix is let alone.
@@ -170,7 +204,8 @@ impl Reader {
                 Some(Given { name, value: meant.value, origin })
             }
             Err(rule) => {
-                self.problem(Some(origin), &name, Some(raw.trim()), rule);
+                let is_public = key_of(&name).is_some() || name.ends_with(".location");
+                self.problem(Some(origin), &name, is_public.then(|| raw.trim()), rule);
                 None
             }
         }
@@ -180,6 +215,10 @@ impl Reader {
     pub(super) fn look_up(&mut self, given: &Given, providers: &Providers<'_>) -> Option<String> {
         let Given { name, value, origin } = given;
         match providers.resolve(value) {
+            Ok(found) if !text::is_valid(&found.value) => {
+                self.problem(Some(origin.clone()), name, None, NOT_UTF_8.to_owned());
+                None
+            }
             Ok(found) => {
                 for placeholder in found.unknown {
                     self.warnings.push(format!(
@@ -212,23 +251,6 @@ pub(super) fn is_known(name: &str) -> bool {
     key_of(name).is_some() || ignored::find(name).is_some()
 }
 
-/// One line for each kind of note, with the first line that has it.
-fn told_once(path: &str, notes: &[Note]) -> Vec<String> {
-    let mut kinds: Vec<(Note, usize)> = Vec::new();
-    for note in notes {
-        match kinds.iter_mut().find(|(first, _)| first.what == note.what) {
-            Some((_, count)) => *count += 1,
-            None => kinds.push((*note, 1)),
-        }
-    }
-    let line = |(note, count): (Note, usize)| {
-        let more =
-            if count > 1 { format!(" (and {} more lines)", count - 1) } else { String::new() };
-        format!("{path}:{}{more}: {}", note.line, note.what)
-    };
-    kinds.into_iter().map(line).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -241,8 +263,35 @@ mod tests {
         let got = read("client.id='me'\nssl.key.password='x'\nrequest.timeout.ms=5 # s").unwrap();
         let want = [("client.id", "me"), ("ssl.key.password", "'x'"), ("request.timeout.ms", "5")];
         assert_eq!(got, want.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
-        assert!(
-            read("a=\u{fffd}").unwrap_err().starts_with("f:1: contains characters that were lost")
-        );
+        let quoted = read("\"security.protocol\"=SSL").unwrap();
+        assert_eq!(quoted["security.protocol"], "SSL");
+    }
+
+    #[test]
+    fn a_value_in_latin_1_fails_by_name() {
+        let read = |bytes: &[u8]| {
+            client_properties(&Sources {
+                path: "f",
+                text: &text::decode(bytes),
+                ..Sources::default()
+            })
+        };
+        let (got, _) = read(b"# f\xfcr\nclient.id=a # f\xfcr").unwrap();
+        assert_eq!(got["client.id"], "a");
+        for (line, key) in [
+            (&b"\nclient.id=Z\xfcrich"[..], "client.id"),
+            (b"\nssl.key.password=a # f\xfcr", "ssl.key.password"),
+        ] {
+            assert_eq!(read(line), Err(format!("f:2: {key}: {}", text::NOT_TEXT)));
+        }
+    }
+
+    #[test]
+    fn a_variable_that_is_not_utf_8_fails_by_name() {
+        let environment = vec![("VLTAVA_BROKER_RACK".to_owned(), "Z\u{fffd}rich".to_owned())];
+        let mut reader = Reader::default();
+        assert!(reader.server(&Sources { environment, ..Sources::default() }).is_empty());
+        let expected = format!("environment VLTAVA_BROKER_RACK: broker.rack: {NOT_UTF_8}");
+        assert_eq!(reader.problems[0].to_string(), expected);
     }
 }

@@ -1,15 +1,11 @@
-//! Values as people type them: with quotes, with a comment behind, with full-width signs, with paths
-//! that only a shell or Windows understands. Java takes all of that literally. Here each value is
-//! what was plainly meant, with the reason, or a rule that it breaks. Where the literal text may
-//! well be meant (passwords, JAAS, rules with patterns) it stays. Uses `keys`, `providers`, `text`,
-//! `typed`.
-
-use std::borrow::Cow;
+//! Values as deployment guides write them: with quotes, or with a trailing comment. Java takes both
+//! literally; here they are removed, with a warning. Other likely mistakes, such as full-width signs
+//! and paths that only a shell or Windows understands, are errors. Values whose literal text may be
+//! intended (passwords, JAAS, rules with patterns) are never changed.
 
 use super::{
-    key_of, providers,
-    text::{is_invisible, is_odd_blank},
-    typed::unquoted,
+    key_of, providers, text,
+    typed::{ODD_SPACE, WIDE, is_odd_space, is_wide, unquoted},
 };
 use crate::config::keys::Shape;
 
@@ -22,11 +18,9 @@ pub(super) struct Meant {
     pub(super) why: Vec<&'static str>,
 }
 
-const INVISIBLE: &str = "invisible characters and non-standard spaces are ignored";
 const QUOTES: &str = "quotation marks are not part of the value";
 const COMMENT: &str = "a comment must be on its own line";
-const WIDE: &str = "full-width characters and long dashes are converted to ASCII";
-const COMMAS: &str = "directories are separated by commas";
+const COMMAS: &str = "separate directories with ASCII commas";
 
 /// Whether the value of `name`, a key of a server or a client, must never be shown.
 #[must_use]
@@ -60,51 +54,53 @@ fn trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }
 
+/// Whether `raw` is valid text as the value of `name`. A trailing comment may be in any encoding.
+pub(super) fn is_text(name: &str, raw: &str) -> bool {
+    if text::is_valid(raw) {
+        return true;
+    }
+    let shape = shape(name);
+    shape != Shape::Literal && text::is_valid(without_comment(trim(raw), shape))
+}
+
+fn without_comment(value: &str, shape: Shape) -> &str {
+    let at = comment(value, shape).filter(|_| unquoted(value).is_none());
+    at.map_or(value, |at| trim(&value[..at]))
+}
+
 /// What is meant by `raw` as the value of `name`, a key of a server or a client.
 ///
 /// # Errors
 /// The rule that the value breaks, with what helps.
 pub(super) fn meant(name: &str, raw: &str) -> Result<Meant, String> {
     let shape = shape(name);
-    let (mut value, mut why) = (Cow::Borrowed(trim(raw)), Vec::new());
+    let (typed, mut why) = (trim(raw), Vec::new());
     if shape == Shape::Literal {
-        return Ok(Meant { value: value.into_owned(), why });
+        return Ok(Meant { value: typed.to_owned(), why });
     }
-    if value.contains(|c| is_invisible(c) || is_odd_blank(c)) {
-        let plain = |c| if is_odd_blank(c) { ' ' } else { c };
-        let text: String = value.chars().filter(|c| !is_invisible(*c)).map(plain).collect();
-        value = Cow::Owned(trim(&text).to_owned());
-        why.push(INVISIBLE);
-    }
-    if unquoted(&value).is_none()
-        && let Some(at) = comment(&value, shape)
-    {
-        value = Cow::Owned(trim(&value[..at]).to_owned());
+
+    let mut value = without_comment(typed, shape).to_owned();
+    if value != typed {
         why.push(COMMENT);
     }
     if let Some(inner) = without_quotes(&value, shape) {
-        value = Cow::Owned(inner);
+        value = inner;
         why.push(QUOTES);
     }
+
     match shape {
-        Shape::Plain => {
-            let plain: String = value.chars().map(narrow).collect();
-            if plain != *value {
-                value = Cow::Owned(plain);
-                why.push(WIDE);
-            }
-        }
+        _ if value.contains(is_odd_space) => return Err(ODD_SPACE.to_owned()),
+        Shape::Plain if value.contains(is_wide) => return Err(WIDE.to_owned()),
         Shape::Path => path(&value)?,
         Shape::Paths => {
             value.split(',').try_for_each(|one| path(trim(one)))?;
-            if let Some(list) = with_commas(&value) {
-                value = Cow::Owned(list);
-                why.push(COMMAS);
+            if has_other_separator(&value) {
+                return Err(COMMAS.to_owned());
             }
         }
-        Shape::Name | Shape::Literal => {}
+        Shape::Plain | Shape::Name | Shape::Literal => {}
     }
-    Ok(Meant { value: value.into_owned(), why })
+    Ok(Meant { value, why })
 }
 
 /// A warning for what looks like a comment in `super.users`. It is not removed: `#` is valid in a
@@ -144,26 +140,12 @@ fn without_quotes(value: &str, shape: Shape) -> Option<String> {
     any.then(|| entries.iter().map(|e| unquoted(e).unwrap_or(e)).collect::<Vec<_>>().join(","))
 }
 
-/// The ASCII character that `c` is a wide or a long form of.
-fn narrow(c: char) -> char {
-    match c {
-        '！'..='～' => char::from_u32(u32::from(c) - 0xfee0).unwrap_or(c),
-        '\u{2010}'..='\u{2015}' | '\u{2212}' => '-',
-        '、' => ',',
-        c => c,
-    }
-}
-
-/// Directories that a semicolon, a colon, another language's comma or only a space parts.
-fn with_commas(value: &str) -> Option<String> {
-    let mut out = String::with_capacity(value.len());
-    for (at, c) in value.char_indices() {
-        let parts = matches!(c, ';' | ':' | '，' | '、' | '；' | ' ');
-        let next = value[at..].trim_start_matches(c).trim_start();
-        let whole = out.trim_end().ends_with(|c: char| c != ',' && c != ':' && c != '/');
-        out.push(if parts && next.starts_with('/') && whole { ',' } else { c });
-    }
-    (out != value).then_some(out)
+/// Whether a semicolon, a colon, a full-width comma or only a space precedes another directory.
+fn has_other_separator(value: &str) -> bool {
+    value.match_indices([';', ':', '，', '、', '；', ' ']).any(|(at, sign)| {
+        value[..at].trim_end().ends_with(|c| !matches!(c, ',' | ':' | '/'))
+            && value[at..].trim_start_matches(sign).trim_start().starts_with('/')
+    })
 }
 
 /// Refuses what is a path elsewhere: here it would silently become a folder of that name.
@@ -214,17 +196,11 @@ mod tests {
             ("log.dirs", "“/data/kafka”", "/data/kafka"),
             ("log.dirs", "'/a','/b'", "/a,/b"),
             ("log.dirs", "\"/a,/b\"", "/a,/b"),
-            ("log.dirs", "/a;/b", "/a,/b"),
-            ("log.dirs", "/a:/b", "/a,/b"),
-            ("log.dirs", "/a，/b", "/a,/b"),
             ("log.dirs", "/data/kafka # the new disk", "/data/kafka"),
             ("log.dirs", "/data/kafka #new", "/data/kafka"),
-            ("log.dirs", "/data/\u{200b}kafka", "/data/kafka"),
             ("num.partitions", "3 # three", "3"),
             ("num.partitions", "3 // three", "3"),
-            ("num.partitions", "３", "3"),
-            ("log.retention.ms", "–1", "-1"),
-            ("listeners", "PLAINTEXT：//:9092", "PLAINTEXT://:9092"),
+            ("num.partitions", "3 # 三个，够了", "3"),
             (
                 "listeners",
                 "\"PLAINTEXT://:9092\", \"CONTROLLER://:9093\"",
@@ -257,6 +233,21 @@ mod tests {
             assert_eq!(meant(name, raw), Ok(literal), "{name}={raw}");
         }
         assert_eq!(value("num.partitions", " 3\u{1a} "), "3");
+    }
+
+    #[test]
+    fn other_mistakes_are_errors() {
+        for (name, raw, rule) in [
+            ("log.dirs", "/a;/b", COMMAS),
+            ("log.dirs", "/a:/b", COMMAS),
+            ("log.dirs", "/a，/b", COMMAS),
+            ("log.dirs", "/data/\u{200b}kafka", ODD_SPACE),
+            ("num.partitions", "３", WIDE),
+            ("log.retention.ms", "–1", WIDE),
+            ("listeners", "PLAINTEXT：//:9092", WIDE),
+        ] {
+            assert_eq!(meant(name, raw), Err(rule.to_owned()), "{name}={raw}");
+        }
     }
 
     #[test]

@@ -256,6 +256,9 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
     let values = loader.settings.values().map(|setting| setting.value.as_str());
     if let Some(value) = strimzi::overrides(values, &sources.environment) {
         let origin = Origin::Environment("OAUTH_*".to_owned());
+        if !text::is_valid(&value) {
+            loader.reader.problem(Some(origin.clone()), "", None, given::NOT_UTF_8.to_owned());
+        }
         loader.settings.insert(strimzi::OVERRIDES.to_owned(), Setting { value, origin });
     }
     let has_log_file = loader.settings.contains_key("vltava.log.file");
@@ -566,8 +569,6 @@ mod tests {
         assert_eq!(
             loaded.warnings,
             [
-                "server.properties:1: section headers in brackets are not supported; the line is \
-                 ignored",
                 "server.properties:2: NODE.ID is interpreted as node.id",
                 "server.properties:3: log_dirs is interpreted as log.dirs",
                 "server.properties:3: log.dirs is interpreted as /a: quotation marks are not part \
@@ -577,6 +578,7 @@ mod tests {
                 "server.properties:4: listener.name.inner_1.max.connections is interpreted as 5: \
                  a comment must be on its own line",
                 "server.properties:5: LISTENERS is ignored: no such configuration key",
+                "server.properties:1: [server] is ignored: no such configuration key",
             ]
         );
     }

@@ -1,11 +1,17 @@
 //! The syntax of Java properties files (`java.util.Properties`), with line numbers: comments,
 //! continued lines, `=`, `:` or white space between key and value, escapes. Text in, entries out,
 //! and the writer's direction. Uses `text`, `typed`.
+//!
+//! Not a crate: entries need their line numbers, and `typed` checks lines before their escapes are
+//! resolved.
 
 use std::fmt::Write as _;
 
 pub use super::text::decode;
-use super::typed::{self, BadLine, Note, is_open};
+use super::{
+    text,
+    typed::{self, BadLine, is_open},
+};
 
 /// One key and value of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,42 +24,48 @@ pub struct Entry {
     pub line: usize,
 }
 
-/// Reads a whole file as a person wrote it (`typed`). A key that stands twice yields two entries; the
-/// later one counts.
+/// As [`strict`], but also rejects lines that Java would silently misread (`typed`).
 ///
 /// # Errors
 /// The first line that cannot be read.
 pub fn parse(text: &str) -> Result<Vec<Entry>, BadLine> {
-    read(text).map(|(entries, _)| entries)
+    typed::check(text)?;
+    strict(text)
 }
 
-/// As [`parse`], with what was taken in another sense than Java's.
-///
-/// # Errors
-/// The first line that cannot be read.
-pub fn read(text: &str) -> Result<(Vec<Entry>, Vec<Note>), BadLine> {
-    let (text, notes) = typed::straighten(text)?;
-    Ok((strict(&text)?, notes))
+/// As [`parse`], but the caller checks that values are valid text: they may end in a comment.
+pub(super) fn read(text: &str) -> Result<Vec<Entry>, BadLine> {
+    typed::check(text)?;
+    logical_lines(text).iter().map(|(line, logical)| entry(*line, logical)).collect()
 }
 
-/// Reads a whole file exactly as Java does.
+/// Reads a whole file with exactly Java's syntax. A key that is set twice yields two entries; the
+/// later one applies.
 ///
 /// # Errors
-/// An escape that is none, as Java refuses such a file.
+/// The first entry that is not valid text, or that has a malformed escape.
 pub fn strict(text: &str) -> Result<Vec<Entry>, BadLine> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut out = Vec::new();
-    for (line, logical) in logical_lines(text) {
-        let (key, value) = split(&logical);
-        let resolve = |raw: &str| unescape(raw).ok_or(BadLine { line, rule: BAD_ESCAPE });
-        out.push(Entry { key: resolve(key)?, value: resolve(value)?, line });
-    }
-    Ok(out)
+    let checked = |(line, logical): &(usize, String)| {
+        if logical.contains('\0') {
+            Err(BadLine::new(*line, logical, text::HAS_NUL))
+        } else if text::is_valid(logical) {
+            entry(*line, logical)
+        } else {
+            Err(BadLine::new(*line, logical, text::NOT_TEXT))
+        }
+    };
+    logical_lines(text).iter().map(checked).collect()
+}
+
+fn entry(line: usize, logical: &str) -> Result<Entry, BadLine> {
+    let (key, value) = split(logical);
+    let resolve = |raw| unescape(raw).ok_or_else(|| BadLine { line, rule: BAD_ESCAPE.to_owned() });
+    Ok(Entry { key: resolve(key)?, value: resolve(value)?, line })
 }
 
 const BAD_ESCAPE: &str = "\\u must be followed by four hexadecimal digits";
 
-const BLANK: [char; 3] = [' ', '\t', '\u{c}'];
+pub(super) const BLANK: [char; 3] = [' ', '\t', '\u{c}'];
 
 /// The lines that hold an entry, continued lines joined, with the number of the first.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
@@ -78,7 +90,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
 }
 
 /// Cuts at the first `=`, `:` or white space that no backslash precedes.
-fn split(line: &str) -> (&str, &str) {
+pub(super) fn split(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line.find(|c: char| {
         if escaped {
@@ -187,9 +199,16 @@ mod tests {
 
     #[test]
     fn a_bad_escape_names_its_line() {
-        let bad = |line| Err(BadLine { line, rule: BAD_ESCAPE });
+        let bad = |line| Err(BadLine { line, rule: BAD_ESCAPE.to_owned() });
         assert_eq!(parse("a=1\nb=\\u12"), bad(2));
         assert_eq!(parse("b=\\u12+4"), bad(1));
+    }
+
+    #[test]
+    fn only_comments_may_be_in_another_encoding() {
+        assert_eq!(strict(&decode(b"# f\xfcr\na=1")).unwrap().len(), 1);
+        let bad = strict(&decode(b"a=1\nkey.password=s\\\n  \xe9cret")).unwrap_err();
+        assert_eq!(bad.to_string(), format!("line 2: key.password: {}", text::NOT_TEXT));
     }
 
     proptest! {

@@ -56,7 +56,9 @@ def spaces_in_lists(s):
 
 @report("kafka4beam/kafka_protocol#115", "an address pasted from a web page carries spaces, some of them invisible")
 def non_breaking_space(s):
-    understood(s, lambda text: text.replace("=2000000", "=\u00a02000000\u200b"))
+    node = s.node().set(message_max_bytes=2_000_000)
+    told = node.rewrite(lambda text: text.replace("=2000000", "=\u00a02000000\u200b")).refusal()
+    says(told, "server.properties:", "message.max.bytes", "invisible space")
 
 
 @report("OpenAEV-Platform/openaev#7644", "a comment behind a value becomes part of it")

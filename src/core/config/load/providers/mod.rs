@@ -244,8 +244,7 @@ impl<'a> Providers<'a> {
                 let Some(file) = self.real(Path::new(path), allowed.as_deref()) else {
                     return Ok(None);
                 };
-                let text = self.read(&file)?;
-                let entries = properties::strict(&text);
+                let entries = properties::strict(&text::decode(self.read(&file)?));
                 let entries = entries.map_err(|e| format!("{}: {e}", file.display()))?;
                 Ok(entries.into_iter().rev().find(|e| e.key == key).map(|e| e.value))
             }
@@ -254,7 +253,8 @@ impl<'a> Providers<'a> {
                 let dir = self.real(Path::new(path), allowed.as_deref()).filter(|_| is_name);
                 let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
                 let there = self.files.and_then(|f| f.stat(&file).ok().flatten());
-                there.filter(|entry| !entry.is_dir).map(|_| self.read(&file)).transpose()
+                let read = |_| text::decode_strict(file.display(), &self.read(&file)?);
+                there.filter(|entry| !entry.is_dir).map(read).transpose()
             }
         }
     }
@@ -266,12 +266,12 @@ impl<'a> Providers<'a> {
         allowed.iter().any(|root| real.starts_with(root)).then_some(real)
     }
 
-    fn read(&self, path: &Path) -> Result<String, String> {
+    fn read(&self, path: &Path) -> Result<Vec<u8>, String> {
         let bytes = match self.files {
             Some(files) => files.read(path, FILE_BYTES_MAX).map_err(|e| e.to_string()),
             None => Err("files cannot be read here".to_owned()),
         };
-        bytes.map(text::decode).map_err(|e| format!("{}: {e}", path.display()))
+        bytes.map_err(|e| format!("{}: {e}", path.display()))
     }
 }
 
