@@ -20,7 +20,7 @@ use super::{
     sensors,
 };
 use crate::{
-    base::{ErrorCode, Offset},
+    base::{Backoff, ErrorCode, Offset},
     wire::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData},
 };
 
@@ -151,8 +151,9 @@ impl Reader {
 
     /// Gives idle partitions to tasks for their leaders. A task returns them after an error.
     async fn supervise(&self, mut idle: Positions) -> Result<(), ClientError> {
-        let backoff = self.cluster.common.retry_backoff;
-        let (mut leaders, mut pause) = (JoinSet::new(), backoff);
+        let first = self.cluster.common.retry_backoff;
+        let mut backoff = Backoff::new(first, BACKOFF_MAX.max(first));
+        let mut leaders = JoinSet::new();
         loop {
             match self.prepare(&mut idle).await {
                 Ok(()) => {
@@ -170,10 +171,9 @@ impl Reader {
             }
             let mut ended = if idle.is_empty() { leaders.join_next().await } else { None };
             if ended.is_some() {
-                pause = backoff;
+                backoff.reset();
             }
-            tokio::time::sleep(pause).await;
-            pause = pause.saturating_mul(2).min(BACKOFF_MAX).max(backoff);
+            tokio::time::sleep(backoff.next_delay()).await;
             while let Some(task) = ended.take().or_else(|| leaders.try_join_next()) {
                 idle.extend(task.map_err(|e| ClientError::Usage(e.to_string()))??);
             }

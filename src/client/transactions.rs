@@ -12,7 +12,7 @@ use super::{
     connection::Connection,
 };
 use crate::{
-    base::ErrorCode,
+    base::{Backoff, ErrorCode},
     wire::{
         Request,
         api::{
@@ -111,6 +111,7 @@ impl Coordinator {
         let deadline = Instant::now() + self.timeout;
         // The coordinator is still writing the end of the last transaction.
         let mut wait = Duration::from_millis(5);
+        let mut backoff = Backoff::new(wait * 2, self.cluster.common.retry_backoff);
         loop {
             let last = match self.attempt(request, max).await {
                 Ok(answer) => match ClientError::check(code(&answer), None) {
@@ -131,7 +132,7 @@ impl Coordinator {
                 return Err(ClientError::TimedOut(text));
             }
             tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(self.cluster.common.retry_backoff);
+            wait = backoff.next_delay();
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, fmt, str::FromStr};
 
+use crate::base::varint::{self, VarintError};
+
 /// The MD5 digest by which a schema is known in all contexts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Guid(pub [u8; 16]);
@@ -106,30 +108,20 @@ pub fn join(id: i32, payload: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Result<&'a [u8], String> {
-    bytes.split_off(..len).ok_or_else(|| "it ends in the middle of a value".to_owned())
+    bytes.split_off(..len).ok_or_else(|| explain(VarintError::Truncated))
 }
 
 pub(crate) fn read_unsigned(bytes: &mut &[u8]) -> Result<u64, String> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = take(bytes, 1)?[0];
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value);
-        }
-    }
-    Err("it has a varint of more than 10 bytes".to_owned())
+    varint::read_u64(bytes).map_err(explain)
 }
 
 pub(crate) fn read_zigzag(bytes: &mut &[u8]) -> Result<i64, String> {
-    read_unsigned(bytes).map(|raw| (raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
+    varint::read_zigzag(bytes).map_err(explain)
 }
 
-pub(crate) fn write_zigzag(out: &mut Vec<u8>, value: i64) {
-    let mut raw = ((value << 1) ^ (value >> 63)).cast_unsigned();
-    while raw >= 0x80 {
-        out.push(raw as u8 | 0x80);
-        raw >>= 7;
+fn explain(error: VarintError) -> String {
+    match error {
+        VarintError::Truncated => "it ends in the middle of a value".to_owned(),
+        VarintError::TooLong => "it has a varint of more than 10 bytes".to_owned(),
     }
-    out.push(raw as u8);
 }

@@ -1,7 +1,5 @@
 //! The decoders that a user can choose for keys and for values. Synchronous.
 
-use std::fmt::Write as _;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use vltava_schema::frame::Guid;
 
@@ -50,7 +48,7 @@ impl Decoder {
     pub fn decode(self, bytes: &[u8]) -> Decoded {
         let (text, label) = match self {
             Self::Auto | Self::Schema | Self::Text => return None,
-            Self::Hex => (Some(hex(bytes)), "hex"),
+            Self::Hex => (Some(hex::encode(bytes)), "hex"),
             Self::Base64 => (Some(STANDARD.encode(bytes)), "base64"),
             Self::Integer => (signed(bytes).map(|n| n.to_string()), "integer"),
             Self::Float => {
@@ -63,12 +61,4 @@ impl Decoder {
         let wrong_size = || format!("Not decoded: no {label} has {} bytes", bytes.len());
         Some(text.map(|text| (text, label.to_owned())).ok_or_else(wrong_size))
     }
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        _ = write!(text, "{byte:02x}");
-    }
-    text
 }

@@ -117,16 +117,27 @@ pub fn one_line(json: &str) -> String {
 /// Quotes alone do not keep a spreadsheet from evaluating a cell; an apostrophe does. Where the list
 /// separator is a semicolon or a tab, spreadsheets ignore our quotes, and a cell also begins after
 /// those and after a line break.
-fn csv_cell(text: &str) -> String {
-    let mut cell = String::from('"');
+fn escape_formulas(text: &str) -> String {
+    let mut cell = String::with_capacity(text.len());
     for piece in text.split_inclusive([';', '\t', '\r', '\n']) {
         let is_padding = |c: char| c.is_whitespace() || c.is_control() || "\"\u{feff}".contains(c);
         if piece.trim_start_matches(is_padding).starts_with(|c| "=+-@＝＋－＠".contains(c)) {
             cell.push('\'');
         }
-        cell += &piece.replace('"', "\"\"");
+        cell += piece;
     }
-    cell + "\""
+    cell
+}
+
+/// Text cells, all quoted, up to the end of the line.
+fn csv_cells(cells: &[&str]) -> String {
+    let mut writer = csv::WriterBuilder::new()
+        .quote_style(csv::QuoteStyle::Always)
+        .terminator(csv::Terminator::CRLF)
+        .from_writer(Vec::new());
+    // Writing text to memory cannot fail.
+    _ = writer.write_record(cells.iter().map(|cell| escape_formulas(cell)));
+    String::from_utf8(writer.into_inner().unwrap_or_default()).unwrap_or_default()
 }
 
 fn headers(record: &Record<'_>) -> String {
@@ -172,7 +183,7 @@ impl Format {
         let text = format!("{INCOMPLETE} {why}");
         match self {
             Self::JsonLines => format!("{}\n", json!({ "error": text })),
-            Self::Csv => csv_cell(&text) + "\r\n",
+            Self::Csv => csv_cells(&[&text]),
         }
     }
 
@@ -191,8 +202,7 @@ impl Format {
                 &headers,
                 mark.unwrap_or_default(),
             ];
-            let cells = cells.map(csv_cell).join(",");
-            return format!("{partition},{offset},{timestamp},{cells}\r\n");
+            return format!("{partition},{offset},{timestamp},{}", csv_cells(&cells));
         }
         format!(
             "{{\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp},\
@@ -217,7 +227,7 @@ mod tests {
             ("a;+1\n\"=1", "a;'+1\n'\"\"=1"),
             ("a=1,\"b\"", "a=1,\"\"b\"\""),
         ] {
-            assert_eq!(csv_cell(text), format!("\"{cell}\""));
+            assert_eq!(csv_cells(&[text]), format!("\"{cell}\"\r\n"));
         }
     }
 }

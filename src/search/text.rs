@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 
 use memchr::{memchr, memmem};
 
-use super::decoder::hex;
 use crate::filter::Filter;
 
 /// The largest JSON that is parsed.
@@ -59,8 +58,11 @@ impl Form {
     /// The start of `bytes`, for a record's line.
     pub fn preview(self, bytes: &[u8]) -> String {
         let head = bytes.get(..PREVIEW_BYTES).unwrap_or(bytes);
-        let text =
-            if self == Self::Hex { hex(head) } else { String::from_utf8_lossy(head).into_owned() };
+        let text = if self == Self::Hex {
+            hex::encode(head)
+        } else {
+            String::from_utf8_lossy(head).into_owned()
+        };
         if head.len() < bytes.len() { text + "…" } else { text }
     }
 }
@@ -273,12 +275,7 @@ pub fn parse_escaped(line: &str) -> Result<Option<Vec<u8>>, String> {
 pub fn parse_hex(text: &str) -> Result<Vec<u8>, String> {
     let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     let digits = digits.strip_prefix("0x").unwrap_or(&digits);
-    let byte = |at: usize| {
-        let two = digits.get(at..at + 2).filter(|d| d.chars().all(|c| c.is_ascii_hexdigit()));
-        two.and_then(|two| u8::from_str_radix(two, 16).ok())
-    };
-    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-    bytes.ok_or_else(|| {
+    hex::decode(digits).map_err(|_| {
         format!("{text} is not valid hexadecimal: use two digits per byte, as in 0a ff")
     })
 }

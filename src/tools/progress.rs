@@ -1,4 +1,7 @@
 //! How far long work is: a line on standard error for a person who waits, and nothing for a pipe.
+//!
+//! Not `indicatif`: this is one line without a bar or a thread, written through the tools' own
+//! output.
 
 use std::io::{self, IsTerminal as _};
 

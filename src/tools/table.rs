@@ -1,4 +1,6 @@
 //! The tables that Kafka's tools print, and the same rows as JSON. Uses nothing.
+//!
+//! Not a table crate: scripts parse this output, so its widths and padding must be Kafka's.
 
 use std::fmt;
 

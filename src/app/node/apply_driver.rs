@@ -14,6 +14,7 @@ use super::{
     watchers,
 };
 use crate::{
+    base::Backoff,
     config::{ServerConfig, registry},
     net::NetError,
     sched::pool,
@@ -37,7 +38,8 @@ pub(super) fn hold(config: &ServerConfig, world: &World) -> Result<Option<Unappl
 pub(super) async fn run(node: &RunningNode, world: &World, held: Option<Unapplied>) {
     let Some((running, _held)) = node.broker.as_ref().zip(held) else { return };
     watchers::status("Applying vltava.apply.dir");
-    let (mut pause, mut last) = (Duration::from_millis(500), String::new());
+    let mut backoff = Backoff::new(Duration::from_millis(500), PAUSE_MAX);
+    let mut last = String::new();
     while let Err(why) = attempt(running).await {
         if why != last {
             tracing::error!(
@@ -45,8 +47,8 @@ pub(super) async fn run(node: &RunningNode, world: &World, held: Option<Unapplie
                 why.replace('\n', " | ")
             );
         }
-        tokio::time::sleep(pause).await;
-        (pause, last) = ((pause * 2).min(PAUSE_MAX), why);
+        tokio::time::sleep(backoff.next_delay()).await;
+        last = why;
     }
     if let Some(subject) = &world.subject {
         subject.unapplied.send_replace(None);

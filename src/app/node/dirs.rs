@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use crate::{
-    base::{ErrorCode, NodeId, PartitionId, Uuid},
+    base::{Backoff, ErrorCode, NodeId, PartitionId, Uuid},
     config::ServerConfig,
     metadata::Image,
     node::{identity::Directories, report_driver::Reporter},
@@ -31,7 +31,7 @@ const ASSIGNMENTS_MAX: usize = 2250;
 /// Assignments are collected for so long.
 const COLLECT: Duration = Duration::from_millis(50);
 /// Pauses before assignments that failed are tried again: the first, and the longest.
-const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+const RETRY: (Duration, Duration) = (Duration::from_millis(400), Duration::from_secs(10));
 /// How long one request may take.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -98,7 +98,7 @@ pub(crate) async fn assign(
     mut found: mpsc::UnboundedReceiver<Vec<Misplaced>>,
 ) {
     let mut pending = Pending::new();
-    let mut pause = COLLECT;
+    let (mut pause, mut backoff) = (COLLECT, Backoff::new(RETRY.0, RETRY.1));
     loop {
         if pending.is_empty() {
             let Some(more) = found.recv().await else { return };
@@ -119,11 +119,13 @@ pub(crate) async fn assign(
         let epoch = *broker.lifecycle.watch_epoch().borrow();
         let is_unfenced = image.brokers().get(me).is_some_and(|b| b.epoch == epoch && !b.fenced);
         pause = match submit(&broker, &mut pending, is_unfenced).await {
-            Ok(()) => COLLECT,
+            Ok(()) => {
+                backoff.reset();
+                COLLECT
+            }
             Err(why) => {
                 tracing::warn!("Failed to report replica directories to the controller: {why}");
-                let longer = pause.max(RETRY.0).saturating_mul(2);
-                longer.min(RETRY.1)
+                backoff.next_delay()
             }
         };
     }

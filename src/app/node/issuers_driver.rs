@@ -11,7 +11,10 @@ use tokio::{
 };
 
 use crate::{
-    base::ports::{Clock, Fs},
+    base::{
+        Backoff,
+        ports::{Clock, Fs},
+    },
     config::{ServerConfig, kerberos::KerberosTerms, oauth::TokenTerms},
     net::{self, fetch::introspection::Introspector},
     preflight::keytab,
@@ -128,7 +131,7 @@ impl JwksLoader {
     async fn run(self, pending: watch::Receiver<()>) {
         let mut result = self.load().await;
         drop(pending);
-        let mut backoff = RETRY.0;
+        let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         loop {
             let requested = async {
                 sleep(RELOAD_PAUSE).await;
@@ -136,10 +139,9 @@ impl JwksLoader {
             };
             if let Err(why) = result {
                 tracing::warn!("Failed to load the JWKS from {}: {why}", self.url);
-                _ = timeout(backoff, requested).await;
-                backoff = (backoff * 2).min(RETRY.1);
+                _ = timeout(backoff.next_delay(), requested).await;
             } else {
-                backoff = RETRY.0;
+                backoff.reset();
                 _ = timeout(self.terms.refresh, requested).await;
             }
             result = self.load().await;

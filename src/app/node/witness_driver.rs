@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use crate::{
-    base::{NodeId, limits::suspicion_slack},
+    base::{Backoff, NodeId, limits::suspicion_slack},
     config::ServerConfig,
     metadata::{Endpoint, Image},
     net::{PeerClient, PeerConfig},
@@ -61,7 +61,7 @@ async fn probe(
 }
 
 async fn keep_probing(at: &Endpoint, config: &PeerConfig, heard: &watch::Sender<Option<Instant>>) {
-    let mut pause = PROBE_INTERVAL;
+    let mut backoff = Backoff::new(PROBE_INTERVAL, RETRY_PAUSE_MAX);
     loop {
         if let Ok(mut peer) = PeerClient::connect(&at.host, at.port, config).await {
             let request =
@@ -70,12 +70,11 @@ async fn keep_probing(at: &Endpoint, config: &PeerConfig, heard: &watch::Sender<
                 && peer.call(frame).await.is_ok()
             {
                 heard.send_replace(Some(Instant::now()));
-                pause = PROBE_INTERVAL / 2;
+                backoff = Backoff::new(PROBE_INTERVAL / 2, RETRY_PAUSE_MAX);
                 sleep(PROBE_INTERVAL).await;
             }
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+        sleep(backoff.next_delay()).await;
     }
 }
 

@@ -2,11 +2,8 @@
 
 /// `text` as one word of a shell.
 pub(crate) fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
+    // With NUL allowed, quoting cannot fail.
+    shlex::Quoter::new().allow_nul(true).quote(text).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -17,6 +14,6 @@ mod tests {
     fn words_are_quoted_where_a_shell_would_split_them() {
         assert_eq!(quoted("config/kraft/server.properties"), "config/kraft/server.properties");
         assert_eq!(quoted("a b"), "'a b'");
-        assert_eq!(quoted("a'b"), "'a'\\''b'");
+        assert_eq!(quoted("a'b"), "\"a'b\"");
     }
 }

@@ -11,7 +11,7 @@ use super::{
     table::{ReplicaTable, Slot},
 };
 use crate::{
-    base::{ErrorCode, NodeId},
+    base::{Backoff, ErrorCode, NodeId},
     controller::{
         ControllerClient,
         command::{SubmitBody, SubmitCommand},
@@ -59,7 +59,7 @@ impl IsrDriver {
         let every = (self.lag_max / 2).max(Duration::from_millis(1));
         let (mut tick, mut retry) = (Instant::now() + every, Instant::now());
         let (mut queue, mut again) = (Vec::new(), Vec::new());
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut patience = Patience::default();
         loop {
             tokio::select! {
@@ -74,12 +74,11 @@ impl IsrDriver {
             }
             while !queue.is_empty() {
                 let failed = self.send(self.collect(&mut queue), &mut patience).await;
-                backoff = if failed.is_empty() {
-                    BACKOFF_MIN
+                if failed.is_empty() {
+                    backoff.reset();
                 } else {
-                    retry = Instant::now() + backoff;
-                    (backoff * 2).min(BACKOFF_MAX)
-                };
+                    retry = Instant::now() + backoff.next_delay();
+                }
                 again.extend(failed);
             }
         }

@@ -14,7 +14,7 @@ use super::{
     context::{self, Broker},
 };
 use crate::{
-    base::{ErrorCode, Offset, PartitionId, Uuid},
+    base::{Backoff, ErrorCode, Offset, PartitionId, Uuid},
     config::{Layers, ShareGroupSettings},
     coordinator::share_state::persister::ShareKey,
     metadata::{ConfigResource, Image, ResourceType},
@@ -88,7 +88,7 @@ struct Destination {
 /// Carries records to the queue of their group; ends when they are there, or cannot get there.
 pub async fn put(broker: &Arc<Broker>, key: &ShareKey, epoch: i32, letters: Vec<DeadLetters>) {
     let mut left = VecDeque::from(letters);
-    let (mut failures, mut pause) = (0, FIRST_PAUSE);
+    let (mut failures, mut backoff) = (0, Backoff::new(FIRST_PAUSE, LONGEST_PAUSE));
     let why = loop {
         let before = left.front().copied();
         let why = match try_put(broker, key, epoch, &mut left).await {
@@ -97,21 +97,20 @@ pub async fn put(broker: &Arc<Broker>, key: &ShareKey, epoch: i32, letters: Vec<
             Err(e @ Failure::Source(_)) => {
                 let (group, topic, partition) = (&*key.group, key.topic, key.partition);
                 tracing::warn!(group, %topic, partition, "Dead letters are delayed: {e}");
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                tokio::time::sleep(backoff.next_delay()).await;
                 continue;
             }
             Err(passing) => passing.to_string(),
         };
         if left.front().copied() != before {
-            (failures, pause) = (0, FIRST_PAUSE);
+            failures = 0;
+            backoff.reset();
         }
         failures += 1;
         if failures == ATTEMPTS {
             break why;
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(backoff.next_delay()).await;
     };
     let (group, partition) = (&*key.group, key.partition);
     tracing::warn!(

@@ -4,6 +4,8 @@
 //!
 //! A chunk has at least one batch, so it can be too large to ever fit beside the read-ahead of
 //! others. One such chunk at a time is kept outside of the budget.
+//!
+//! Not a cache crate: those evict to make space, while readers here must wait for it.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-use crate::{base::Uuid, wire::api::txn::STATES};
+use crate::{
+    base::{Uuid, varint},
+    wire::api::txn::STATES,
+};
 
 const RECORDS: &str = include_str!("records.txt");
 /// The first fields of a classic group's value name the protocol whose members' bytes can be read.
@@ -166,9 +169,7 @@ impl<'a> Reader<'a> {
     }
 
     fn uvarint(&mut self, field: &'static str) -> Result<u32, Unreadable> {
-        let (value, len) = uvarint(self.rest).ok_or(Unreadable::Field(field))?;
-        self.take(field, len)?;
-        Ok(value)
+        varint::read_u32(&mut self.rest).map_err(|_| Unreadable::Field(field))
     }
 
     /// A length; `None` for null. Texts of old versions have theirs in two bytes.
@@ -283,18 +284,6 @@ impl<'a> Reader<'a> {
 
 fn encoded(bytes: &[u8]) -> String {
     format!("\"{}\"", STANDARD.encode(bytes))
-}
-
-/// A varint without a sign, and how many bytes it has.
-pub fn uvarint(bytes: &[u8]) -> Option<(u32, usize)> {
-    let mut value = 0_u64;
-    for (n, byte) in bytes.iter().take(5).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * n);
-        if byte & 0x80 == 0 {
-            return Some((u32::try_from(value).ok()?, n + 1));
-        }
-    }
-    None
 }
 
 /// `text` as JSON.

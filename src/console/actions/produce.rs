@@ -7,7 +7,6 @@
 use serde_json::json;
 use vltava_client::partitioner::{of_key, of_key_in_librdkafka};
 use vltava_search::{
-    decoder::hex,
     number::parse_grouped,
     text::{parse_escaped, parse_hex},
 };
@@ -91,7 +90,9 @@ fn command(q: &Query) -> String {
         let name = String::from_utf8_lossy(&name);
         match value.map(String::from_utf8).transpose() {
             Ok(text) => json!({ "name": name, "value": text }),
-            Err(raw) => json!({ "name": name, "value": hex(raw.as_bytes()), "encoding": "hex" }),
+            Err(raw) => {
+                json!({ "name": name, "value": hex::encode(raw.as_bytes()), "encoding": "hex" })
+            }
         }
     };
     if let Some(all) = headers(q).ok().filter(|all| !all.is_empty()) {

@@ -5,7 +5,6 @@ use maud::{Markup, html};
 use vltava_schema::Schema;
 use vltava_search::{
     dead_letters::{self, Origin},
-    decoder::hex,
     text::to_escaped,
 };
 
@@ -70,7 +69,7 @@ fn fill_without_schema(input: &mut Query, part: &str, bytes: &[u8]) {
     match (text, bytes.try_into().map(i64::from_be_bytes)) {
         (Some(text), _) => fill(input, part, "text", text),
         (None, Ok(number)) if part == "key" => fill(input, part, "int64", &number.to_string()),
-        (None, _) => fill(input, part, "hex", &hex(bytes)),
+        (None, _) => fill(input, part, "hex", &hex::encode(bytes)),
     }
 }
 

@@ -12,7 +12,10 @@ use std::{
 use bytes::Bytes;
 use vltava_client::range::Fetched;
 
-use crate::record::{BatchHeader, EndTxnMarker, Record, Records, Scratch, records::section};
+use crate::{
+    base::varint,
+    record::{BatchHeader, EndTxnMarker, Record, Records, Scratch, records::section},
+};
 
 /// What one batch may become when it is decompressed.
 const INFLATED_BYTES_MAX: usize = 32 << 20;
@@ -243,23 +246,10 @@ impl Lane {
     }
 }
 
-/// A zigzag varint, as records and Confluent's message indexes have them.
-fn read_varint(bytes: &mut &[u8]) -> Option<i64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let byte = *bytes.split_off_first()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some((value >> 1).cast_signed() ^ -(value & 1).cast_signed());
-        }
-    }
-    None
-}
-
 /// The next record with its length prefix.
 fn take_record<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let mut body = *rest;
-    let length = usize::try_from(read_varint(&mut body)?).ok()?;
+    let length = usize::try_from(varint::read_zigzag(&mut body).ok()?).ok()?;
     rest.split_off(..(rest.len() - body.len()).checked_add(length)?)
 }
 

@@ -1,6 +1,7 @@
 //! Nouns that every room shares: ids, offsets, epochs, time, ports, Kafka error codes, limits.
 //! Pure; uses no other room.
 
+pub mod backoff;
 pub mod blocking;
 pub mod civil;
 pub mod contention;
@@ -17,8 +18,10 @@ pub mod re2;
 pub mod repeats;
 pub mod space;
 pub mod time;
+pub mod varint;
 pub mod wake;
 
+pub use backoff::Backoff;
 pub use durations::Durations;
 pub use error_code::ErrorCode;
 pub use ids::{LeaderEpoch, NodeId, Offset, PartitionId, TopicPartition, Uuid};

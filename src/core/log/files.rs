@@ -4,6 +4,8 @@
 //! while it is in use. Finding an open file costs no lock. When the bound is reached, the cache
 //! lets go of a file not used since the last round (second chance); whoever still reads from it
 //! keeps it alive until done.
+//!
+//! Not a cache crate: its look-up by key would be on the path of every read and append.
 
 use std::{
     io,

@@ -108,7 +108,7 @@ impl Fate {
 /// into 255 characters, except for a future copy.
 #[must_use]
 pub fn doomed_dir(tp: &TopicPartition, unique: Uuid, fate: Fate) -> String {
-    let hex: String = unique.0.iter().map(|b| format!("{b:02x}")).collect();
+    let hex = hex::encode(unique.0);
     let tail = format!("-{}.{hex}{}", tp.partition, fate.suffix());
     let room = match fate {
         Fate::Delete | Fate::Stray => NAME_LEN_MAX.saturating_sub(tail.len()),

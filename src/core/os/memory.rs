@@ -1,4 +1,7 @@
 //! How much memory this process may use.
+//!
+//! Not a crate: the limit is the lowest of all enclosing cgroups, which takes only a few small
+//! files to find.
 
 use std::{path::Path, sync::LazyLock};
 

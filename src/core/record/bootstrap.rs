@@ -12,7 +12,7 @@ use super::{
     control::{ControlType, control_batch},
     records::{RecordError, Records, section},
 };
-use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
+use crate::base::{LeaderEpoch, NodeId, Offset, Uuid, varint};
 
 /// Name of the file that older versions wrote into every formatted directory.
 pub const BOOTSTRAP_CHECKPOINT: &str = "bootstrap.checkpoint";
@@ -153,7 +153,7 @@ pub fn encode_first(
     for (name, level) in features {
         let mut value = Vec::with_capacity(name.len().saturating_add(8));
         for number in [FRAME_VERSION, FEATURE_LEVEL_KEY, 0] {
-            put_uvarint(&mut value, number);
+            varint::write(&mut value, u64::from(number));
         }
         put_string(&mut value, name);
         value.extend_from_slice(&level.to_be_bytes());
@@ -163,7 +163,7 @@ pub fn encode_first(
     for user in users {
         let mut value = Vec::new();
         for number in [FRAME_VERSION, SCRAM_KEY, 0] {
-            put_uvarint(&mut value, number);
+            varint::write(&mut value, u64::from(number));
         }
         put_string(&mut value, &user.name);
         value.extend_from_slice(&user.mechanism.to_be_bytes());
@@ -202,20 +202,9 @@ fn push(builder: &mut BatchBuilder, now_ms: i64, key: Option<&[u8]>, value: &[u8
     debug_assert!(added.is_ok(), "{added:?}");
 }
 
-fn put_uvarint(out: &mut Vec<u8>, mut value: u32) {
-    loop {
-        let low = value.to_le_bytes()[0] & 0x7f;
-        value >>= 7;
-        if value == 0 {
-            return out.push(low);
-        }
-        out.push(low | 0x80);
-    }
-}
-
 /// A compact length: one more than the number.
 fn put_length(out: &mut Vec<u8>, len: usize) {
-    put_uvarint(out, u32::try_from(len).unwrap_or(u32::MAX).saturating_add(1));
+    varint::write(out, u32::try_from(len).unwrap_or(u32::MAX).saturating_add(1).into());
 }
 
 fn put_string(out: &mut Vec<u8>, text: &str) {

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use super::{
     batch::{self, BATCH_BODY_AT, BatchHeader},
     compress::{Compression, compress},
-    records::{put_varint, varint_len},
+    records::varint_len,
 };
-use crate::base::{LeaderEpoch, Offset};
+use crate::base::{LeaderEpoch, Offset, varint::write_zigzag};
 
 /// A record does not fit: the batch would pass its limit. The batch is as it was.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -166,13 +166,13 @@ impl BatchBuilder {
             return Err(BatchFull { size: self.buf.len(), limit: self.limit, record });
         }
         self.buf.reserve(record);
-        put_varint(&mut self.buf, length(body));
+        write_zigzag(&mut self.buf, length(body));
         self.buf.push(0);
-        put_varint(&mut self.buf, timestamp_delta);
-        put_varint(&mut self.buf, i64::from(delta));
+        write_zigzag(&mut self.buf, timestamp_delta);
+        write_zigzag(&mut self.buf, i64::from(delta));
         self.put_field(key);
         self.put_field(value);
-        put_varint(&mut self.buf, length(headers.len()));
+        write_zigzag(&mut self.buf, length(headers.len()));
         for (k, v) in headers {
             self.put_field(Some(k));
             self.put_field(*v);
@@ -185,7 +185,7 @@ impl BatchBuilder {
     }
 
     fn put_field(&mut self, bytes: Option<&[u8]>) {
-        put_varint(&mut self.buf, bytes.map_or(-1, |b| length(b.len())));
+        write_zigzag(&mut self.buf, bytes.map_or(-1, |b| length(b.len())));
         self.buf.extend_from_slice(bytes.unwrap_or_default());
     }
 

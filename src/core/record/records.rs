@@ -362,21 +362,7 @@ pub fn section<'a>(
     Ok(inflate(Codec::from_id(header.codec())?, bytes, limit, scratch)?)
 }
 
-/// Appends `value` as a zigzag varint; a 32-bit number gives the same bytes either way.
-pub(super) fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut raw = (value.wrapping_shl(1) ^ (value >> 63)).cast_unsigned();
-    loop {
-        let low = raw.to_le_bytes()[0] & 0x7f;
-        raw >>= 7;
-        if raw == 0 {
-            out.push(low);
-            return;
-        }
-        out.push(low | 0x80);
-    }
-}
-
-/// Bytes that `put_varint` takes for `value`.
+/// The size of `value` as a zigzag varint, in bytes.
 pub(super) fn varint_len(value: i64) -> usize {
     let raw = (value.wrapping_shl(1) ^ (value >> 63)).cast_unsigned();
     let bits = 64u32.saturating_sub(raw.leading_zeros()).max(1);
@@ -392,7 +378,7 @@ mod tests {
         let edges = [0, 1, -1, 63, 64, -64, -65, 8191, 8192, i64::from(i32::MAX), i64::MIN];
         for n in edges.into_iter().chain((0..64).map(|b| 1i64 << b)) {
             let mut out = Vec::new();
-            put_varint(&mut out, n);
+            crate::base::varint::write_zigzag(&mut out, n);
             assert_eq!(out.len(), varint_len(n), "{n}");
             assert_eq!(varlong(&mut SliceFeed::new(&out)), Ok(n));
             if let Ok(small) = i32::try_from(n) {

@@ -6,9 +6,9 @@ use super::{
     batch::{self, BATCH_BODY_AT, BatchHeader, DELETE_HORIZON, LOG_APPEND_TIME},
     builder::{finish_in_place, recompress},
     compress::{Codec, Compression, Scratch},
-    records::{Feed as _, Record, RecordError, SliceFeed, put_varint, section, shape, varint_len},
+    records::{Feed as _, Record, RecordError, SliceFeed, section, shape, varint_len},
 };
-use crate::base::limits::BATCH_HEADER_BYTES;
+use crate::base::{limits::BATCH_HEADER_BYTES, varint::write_zigzag};
 
 /// What is left of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,9 +157,9 @@ fn put_records(out: &mut Vec<u8>, bytes: &[u8], spans: &[Span], delta: &dyn Fn(i
         let rest = bytes.get(span.rest..span.end).unwrap_or_default();
         let delta = delta(span.timestamp_delta);
         let body = rest.len().saturating_add(varint_len(delta)).saturating_add(1);
-        put_varint(out, i64::try_from(body).unwrap_or(i64::MAX));
+        write_zigzag(out, i64::try_from(body).unwrap_or(i64::MAX));
         out.push(0);
-        put_varint(out, delta);
+        write_zigzag(out, delta);
         out.extend_from_slice(rest);
     }
 }

@@ -7,7 +7,10 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
-use crate::base::ports::FileSlice;
+use crate::base::{
+    ports::FileSlice,
+    varint::{self, VarintError},
+};
 
 /// Why bytes are not a message. A peer's mistake: the connection it came from is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -135,18 +138,10 @@ impl<'a> Reader<'a> {
 
     /// An unsigned number of 7 bits a byte, lowest first.
     pub(super) fn uvarint(&mut self) -> Result<u32, DecodeError> {
-        let mut out = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.array()?;
-            if shift == 28 && byte > 0x0f {
-                break;
-            }
-            out |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(out);
-            }
-        }
-        Err(DecodeError::BadVarint)
+        varint::read_u32(&mut self.rest).map_err(|e| match e {
+            VarintError::Truncated => DecodeError::Truncated,
+            VarintError::TooLong => DecodeError::BadVarint,
+        })
     }
 
     /// A length or count; `None` is null. Only a claim until bytes are taken by it.

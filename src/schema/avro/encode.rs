@@ -3,7 +3,8 @@
 
 use super::{Field, Id, Kind, Schema, shown};
 use crate::{
-    frame::{read_zigzag, write_zigzag},
+    base::varint::write_zigzag,
+    frame::read_zigzag,
     limits::{Budget, DEPTH_MAX, descend},
     node::Node,
     output::Written,

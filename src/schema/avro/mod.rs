@@ -1,6 +1,9 @@
 //! Avro schemas as Java's `Schema.Parser` reads them.
 //!
 //! Unlike in Java, the normalized form keeps an empty namespace.
+//!
+//! Not `apache-avro`: what is accepted and how it is printed decide a schema's id, so both must
+//! match Java. The work on untrusted records must also be bounded.
 
 mod compare;
 mod decode;

@@ -5,6 +5,9 @@
 //! validated, and dynamic references resolve statically.
 //!
 //! A schema has the keywords of the draft that its `$schema` names, or else those of all drafts.
+//!
+//! Not a validator crate: compatibility checks compare this graph, and validation shares it so that
+//! both read a schema alike, within a step budget.
 
 mod compare;
 mod parse;

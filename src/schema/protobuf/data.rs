@@ -13,7 +13,8 @@ use prost_reflect::{
 
 use super::{Schema, check::fit, shown, text::NESTING_MAX, well_known};
 use crate::{
-    frame::{read_zigzag, write_zigzag},
+    base::varint::write_zigzag,
+    frame::read_zigzag,
     node::Node,
     output::{Json, Written},
 };

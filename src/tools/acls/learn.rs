@@ -47,7 +47,7 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     };
     let mut seen = Seen::default();
     let read = match &a.file {
-        Some(path) => args::read_text(path, LOG_BYTES_MAX)
+        Some(path) => args::read_lossy(path, LOG_BYTES_MAX)
             .map(|text| text.lines().for_each(|line| seen.take_in(line))),
         None => io::stdin().lock().split(b'\n').try_for_each(|line| {
             let line = line.map_err(|e| format!("standard input: {e}"))?;
@@ -229,12 +229,8 @@ fn in_words(operation: Operation) -> String {
 
 /// Words for a shell.
 fn quoted(words: &[&str]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=,@+".contains(c);
-    let word = |word: &&str| match !word.is_empty() && word.chars().all(is_plain) {
-        true => (*word).to_owned(),
-        false => format!("'{}'", word.replace('\'', "'\\''")),
-    };
-    words.iter().map(word).collect::<Vec<_>>().join(" ")
+    // With NUL allowed, quoting cannot fail.
+    shlex::Quoter::new().allow_nul(true).join(words.iter().copied()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -274,7 +270,7 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "--allow-principal User:a --operation Read --topic 'it'\\''s' --topic x --group g",
+                "--allow-principal User:a --operation Read --topic \"it's\" --topic x --group g",
                 "--allow-principal User:b --allow-principal User:c --operation Write --topic x",
                 "--allow-principal User:c --operation AlterConfigs --cluster",
             ]

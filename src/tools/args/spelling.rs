@@ -1,4 +1,6 @@
 //! Rewrites the spellings that Kafka's parsers (jopt-simple, argparse4j) accept into clap's.
+//!
+//! clap has no setting for all of them, and scripts for Kafka's tools depend on them.
 
 use clap::{Arg, ArgAction, Command};
 

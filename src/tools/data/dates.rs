@@ -1,4 +1,6 @@
 //! Times in the form that `--date-format` asks for (`java.text.SimpleDateFormat`), in UTC. Uses nothing.
+//!
+//! Not `jiff`'s formatting, which reads `strftime` patterns: these must be Java's.
 
 use crate::base::civil::Civil;
 

@@ -15,7 +15,7 @@ pub(crate) type Plan = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 const LOOKED_AT_MAX: usize = 24;
 
 /// Kafka's comes first, because a group's name may have the others.
-const SEPARATORS: [char; 3] = [',', ';', '\t'];
+const SEPARATORS: [u8; 3] = *b",;\t";
 const COLUMNS: [&str; 4] = ["group", "topic", "partition", "offset"];
 
 /// The lines of `plan`.
@@ -37,24 +37,59 @@ pub(crate) fn text(plan: &Plan, with_group: bool) -> String {
 /// # Errors
 /// One line with the number of the line that is none.
 pub(super) fn parse(text: &str, group: Option<&str>) -> Result<Plan, String> {
-    let mut plan = Plan::new();
-    for (at, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
-        let readings = SEPARATORS.map(|separator| cells(line, separator));
-        if line.strip_prefix("sep=").is_some_and(|rest| rest.len() == 1)
-            || readings.iter().any(|cells| cells.is_empty() || is_header(cells))
-        {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut furthest = BadRow::default();
+    for separator in SEPARATORS {
+        match parse_with(&text, separator, group) {
+            Ok(plan) => return Ok(plan),
+            Err(bad) => furthest = furthest.max(bad),
+        }
+    }
+
+    let (before, rest) = text.split_at(furthest.start);
+    Err(format!(
+        "Line {} is not topic,partition,offset (preceded by the group if there are several): {}{}",
+        before.matches('\n').count() + 1,
+        rest.lines().next().unwrap_or_default(),
+        furthest.hint.unwrap_or_default()
+    ))
+}
+
+/// The first row that a separator cannot read. The greatest is that of the most likely separator.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct BadRow {
+    /// Its byte offset in the text.
+    start: usize,
+    hint: Option<String>,
+}
+
+fn parse_with(text: &str, separator: u8, group: Option<&str>) -> Result<Plan, BadRow> {
+    let mut reader = csv::ReaderBuilder::new()
+        .delimiter(separator)
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(text.as_bytes());
+    let (mut plan, mut record) = (Plan::new(), csv::StringRecord::new());
+    loop {
+        // The reader skips empty lines.
+        let rest = text.get(reader.position().byte() as usize..).unwrap_or_default();
+        let rest = rest.trim_start_matches('\n');
+        let bad = |hint| BadRow { start: text.len() - rest.len(), hint };
+        if !reader.read_record(&mut record).map_err(|_| bad(None))? {
+            return Ok(plan);
+        }
+
+        let mut cells: Vec<String> = record.iter().map(str::to_owned).collect();
+        while cells.pop_if(|cell| cell.trim().is_empty()).is_some() {}
+        let names_separator = matches!(rest.as_bytes(), [b's', b'e', b'p', b'=', _, b'\n', ..]);
+        if cells.is_empty() || names_separator || is_header(&cells) {
             continue;
         }
 
-        let row = readings.iter().find_map(|cells| parse_row(cells, group));
-        let (group, tp, offset) = row.ok_or_else(|| {
-            let form = "topic,partition,offset (preceded by the group if there are several)";
-            let ambiguity = readings.iter().find_map(|cells| ambiguous_offset(cells));
-            format!("Line {} is not {form}: {line}{}", at + 1, ambiguity.unwrap_or_default())
-        })?;
+        let row = parse_row(&cells, group);
+        let (group, tp, offset) = row.ok_or_else(|| bad(ambiguous_offset(&cells)))?;
         plan.entry(group.to_owned()).or_default().insert(tp, offset);
     }
-    Ok(plan)
 }
 
 /// Only that of these columns in this order: any other would be misread.
@@ -87,31 +122,11 @@ fn ambiguous_offset(cells: &[String]) -> Option<String> {
         .then(|| format!(". The offset {offset} is ambiguous: write only its digits"))
 }
 
+/// Quotes as Jackson does, so that the output equals Kafka's. No quoting style of `csv` does that.
 fn quoted(text: &str) -> String {
     // Everything up to a comma is.
     let plain = text.chars().count() <= LOOKED_AT_MAX && text.chars().all(|c| c > ',');
     if plain { text.to_owned() } else { format!("\"{}\"", text.replace('"', "\"\"")) }
-}
-
-/// Without the empty ones at the end.
-fn cells(line: &str, separator: char) -> Vec<String> {
-    let (mut out, mut quoted) = (vec![String::new()], false);
-    let mut rest = line.chars().peekable();
-    while let Some(c) = rest.next() {
-        let field = out.last_mut();
-        match c {
-            '"' if quoted && rest.peek() == Some(&'"') => {
-                rest.next();
-                field.into_iter().for_each(|f| f.push('"'));
-            }
-            '"' => quoted = !quoted,
-            c if c == separator && !quoted => out.push(String::new()),
-            c => field.into_iter().for_each(|f| f.push(c)),
-        }
-    }
-
-    while out.pop_if(|cell| cell.trim().is_empty()).is_some() {}
-    out
 }
 
 #[cfg(test)]
@@ -155,6 +170,8 @@ mod tests {
         for bad in ["t,0", "t,x,1", "t,0,1\nt", "g,t,0,1,2"] {
             assert!(parse(bad, Some("g")).unwrap_err().starts_with("Line "), "{bad}");
         }
+        let error = parse("t;0;1\r\n\r\nt;x;1\r\n", Some("g")).unwrap_err();
+        assert!(error.starts_with("Line 3 ") && error.ends_with(": t;x;1"), "{error}");
         assert!(parse("t,0,1", None).is_err());
         assert!(parse("t,0,1\r\n\r\n", Some("g")).is_ok());
     }

@@ -13,7 +13,7 @@ use super::{
     login::now_ms,
 };
 use crate::{
-    base::ports::Fs,
+    base::{Backoff, ports::Fs},
     config::{oauth::TokenSource, sasl::Login},
     security::oauth,
 };
@@ -145,14 +145,14 @@ impl Tokens {
             return given(String::from_utf8_lossy(&text).trim());
         };
         let (authorization, fields) = oauth::request(client);
-        let mut pause = RETRY;
+        let mut backoff = Backoff::new(RETRY, Duration::MAX);
         for _ in 1..TRIES {
+            let pause = backoff.next_delay();
             match self.ask(&authorization, &fields).await {
                 Err(Failure::Tls(_) | Failure::Failed(_)) => sleep(pause).await,
                 Err(Failure::Refused(status, _)) if status.is_server_error() => sleep(pause).await,
                 other => return granted(other),
             }
-            pause *= 2;
         }
         granted(self.ask(&authorization, &fields).await)
     }

@@ -57,7 +57,7 @@ impl Plain {
     }
 
     fn show(self, bytes: &[u8]) -> String {
-        let hexadecimal = || bytes.iter().map(|b| format!("{b:02x}")).collect();
+        let hexadecimal = || hex::encode(bytes);
         let number = match self {
             Self::Text => return String::from_utf8_lossy(bytes).into_owned(),
             Self::Integer => bytes.try_into().ok().map(|b| i32::from_be_bytes(b).to_string()),

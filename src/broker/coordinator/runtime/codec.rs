@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    base::{ErrorCode, Uuid},
+    base::{ErrorCode, Uuid, varint},
     record::BatchBuilder,
 };
 
@@ -73,12 +73,8 @@ impl Writer {
         self.0.extend_from_slice(&v.to_be_bytes());
     }
 
-    pub(crate) fn uvarint(&mut self, mut v: u32) {
-        while v >= 0x80 {
-            self.0.push(v.to_le_bytes()[0] | 0x80);
-            v >>= 7;
-        }
-        self.0.push(v.to_le_bytes()[0]);
+    pub(crate) fn uvarint(&mut self, v: u32) {
+        varint::write(&mut self.0, v.into());
     }
 
     pub(crate) fn length(&mut self, field: &'static str, len: usize) -> Result<(), RecordError> {
@@ -262,18 +258,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn uvarint(&mut self, field: &'static str) -> Result<u32, RecordError> {
-        let mut out = 0_u32;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.array(field)?;
-            if shift == 28 && byte > 0x0f {
-                break;
-            }
-            out |= u32::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(out);
-            }
-        }
-        Err(RecordError::Malformed(field))
+        varint::read_u32(&mut self.rest).map_err(|_| RecordError::Malformed(field))
     }
 
     /// The length of an array or of bytes; `None` for null.

@@ -25,7 +25,7 @@ use super::{
     requests::{self, Asks, Kind, Replies},
 };
 use crate::{
-    base::{ErrorCode, NodeId, Offset},
+    base::{Backoff, ErrorCode, NodeId, Offset},
     net::{NetError, PeerClient, PeerConfig},
     wire::{
         DecodeError, EncodeError,
@@ -136,13 +136,14 @@ const fn is_passing(error: ErrorCode) -> bool {
 impl Inner {
     async fn ask(self: &Arc<Self>, key: ShareKey, ask: ShareAsk) -> ShareReply {
         let deadline = Instant::now() + PATIENCE;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let reply = self.try_once(&key, &ask).await;
             let error = match reply.error() {
                 Some(error) if is_passing(error) => error,
                 _ => return reply,
             };
+            let pause = backoff.next_delay();
             if Instant::now() + pause > deadline {
                 let (group, topic, partition) = (&*key.group, key.topic, key.partition);
                 let code = error.name();
@@ -158,7 +159,6 @@ impl Inner {
                 };
             }
             sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 

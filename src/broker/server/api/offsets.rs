@@ -9,7 +9,7 @@ use std::{
 use futures::{channel::oneshot, future::join_all};
 
 use crate::{
-    base::{ErrorCode, NodeId, Offset, PartitionId},
+    base::{Backoff, ErrorCode, NodeId, Offset, PartitionId},
     config::policy::Policies,
     log::ProducerEntry,
     metadata::ConfigResource,
@@ -125,12 +125,14 @@ fn look_up(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) ->
     }
     let (broker, asked) = (Arc::clone(broker), Arc::new((caller, request)));
     Outcome::Later(Box::pin(async move {
-        let (began, mut pause) = (tokio::time::Instant::now(), BUCKET_PAUSES.0);
+        let began = tokio::time::Instant::now();
+        let mut backoff = Backoff::new(BUCKET_PAUSES.0, BUCKET_PAUSES.1);
         loop {
             let (own, shared) = (Arc::clone(&broker), Arc::clone(&asked));
             let search = move || listed(&own, &shared.0, &shared.1);
             // Without an answer, as the process ends, the connection is closed.
             let Ok(mut response) = SEARCHES.run(search).await else { return Vec::new() };
+            let pause = backoff.next_delay();
             if !awaits_bucket(&response)
                 || began.elapsed() + pause >= bucket_timeout(&broker, &asked.1)
             {
@@ -141,7 +143,6 @@ fn look_up(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) ->
             }
             // Without a thread, so that a slow bucket delays no search of a local partition.
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(BUCKET_PAUSES.1);
         }
     }))
 }

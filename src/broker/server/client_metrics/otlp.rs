@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::varint;
+
 /// Most numbers of one push.
 pub(super) const SAMPLES_MAX: usize = 1_000;
 /// Longest name with labels, in bytes.
@@ -235,16 +237,7 @@ impl<'a> Fields<'a> {
     }
 
     fn varint(&mut self) -> Option<u64> {
-        let mut n = 0;
-        for shift in (0..64).step_by(7) {
-            let (byte, rest) = self.0.split_first()?;
-            self.0 = rest;
-            n |= u64::from(byte & 0x7f) << shift;
-            if *byte < 0x80 {
-                return Some(n);
-            }
-        }
-        None
+        varint::read_u64(&mut self.0).ok()
     }
 
     fn take(&mut self, len: usize) -> Option<&'a [u8]> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::{
+    base::Backoff,
     controller::{
         command::{SubmitBody, SubmitCommand},
         retries::{accept_reverting, complete, topics_of, waits},
@@ -50,7 +51,7 @@ pub(super) async fn settle<F: Future<Output = pb::SubmitReply>>(
     mut reply: pb::SubmitReply,
     submit: impl Fn(SubmitCommand, pb::SubmitReply) -> F,
 ) -> pb::SubmitReply {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     let mut fewest = usize::MAX;
     let mut progressed = Instant::now();
     while let Some((command, count)) = repetition(&reply) {
@@ -60,8 +61,7 @@ pub(super) async fn settle<F: Future<Output = pb::SubmitReply>>(
         } else if progressed.elapsed() >= NO_PROGRESS_MAX {
             break;
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
 
         let next = submit(command, reply.clone()).await;
         if next.error != 0 {

@@ -12,7 +12,7 @@ use tokio::{sync::watch, task::JoinHandle, time::Instant};
 
 use super::{client_driver::ControllerClient, heartbeat_driver::Ended};
 use crate::{
-    base::{ErrorCode, NodeId, Offset, Uuid},
+    base::{Backoff, ErrorCode, NodeId, Offset, Uuid},
     controller::command::{SubmitBody, SubmitCommand},
     metadata::{Endpoint, VersionRange},
     pb::controller as pb,
@@ -353,7 +353,8 @@ impl Life {
     /// Registers until it is done; `None` if it cannot be done by `deadline`, or the node shuts
     /// down.
     async fn register(&mut self, deadline: Option<Instant>) -> Option<i64> {
-        let (mut pause, began, mut warned) = (REGISTER_PAUSE, Instant::now(), false);
+        let mut backoff = Backoff::new(REGISTER_PAUSE, self.settings.heartbeat_interval);
+        let (began, mut warned) = (Instant::now(), false);
         loop {
             let left = deadline.map_or(self.settings.registration_timeout, |at| {
                 at.saturating_duration_since(Instant::now())
@@ -385,9 +386,8 @@ impl Life {
                 }
                 Err(_) => {}
             }
-            let until = Instant::now() + pause.min(self.settings.heartbeat_interval);
+            let until = Instant::now() + backoff.next_delay();
             tokio::time::sleep_until(deadline.map_or(until, |at| until.min(at))).await;
-            pause = pause.saturating_mul(2).min(self.settings.heartbeat_interval);
         }
     }
 

@@ -15,7 +15,11 @@ use std::{
 };
 
 use super::core_driver::ControllerHandle;
-use crate::{base::NodeId, metadata::Endpoint, net::dial};
+use crate::{
+    base::{Backoff, NodeId},
+    metadata::Endpoint,
+    net::dial,
+};
 
 /// An address that does not answer within this time proves nothing.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
@@ -100,7 +104,7 @@ pub(super) async fn probe_brokers(controller: ControllerHandle, predecessor: Opt
 }
 
 async fn look_after(controller: ControllerHandle, broker: NodeId, epoch: i64) {
-    let mut pause = DIAL_PAUSE;
+    let mut backoff = Backoff::new(DIAL_PAUSE, DIAL_PAUSE_MAX);
     loop {
         let image = controller.image();
         let Some(b) = image.brokers().get(broker).filter(|b| b.epoch == epoch && !b.fenced) else {
@@ -120,8 +124,7 @@ async fn look_after(controller: ControllerHandle, broker: NodeId, epoch: i64) {
             controller.broker_gone(broker, epoch).await;
             return;
         }
-        tokio::time::sleep(pause).await;
-        pause = pause.saturating_mul(2).min(DIAL_PAUSE_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

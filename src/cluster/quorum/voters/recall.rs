@@ -13,7 +13,7 @@ use super::{
     standing::{Answer, Own, Standing, Standings, all_remember, judge},
 };
 use crate::{
-    base::NodeId,
+    base::{Backoff, NodeId},
     pb::quorum::{self as pb, raft_client::RaftClient},
     quorum::{
         machine::Raft,
@@ -90,10 +90,9 @@ impl Recall {
             tokio::time::sleep(STAGGER * u32::try_from(before).unwrap_or(0)).await;
         }
         // A pre-vote changes nothing while the others are still starting.
-        let mut pause = AGAIN;
+        let mut backoff = Backoff::new(AGAIN, ASK_AGAIN);
         while is_new() && self.raft.trigger().elect(true).await.is_ok() {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(ASK_AGAIN);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 
@@ -128,7 +127,7 @@ impl Recall {
     async fn settle(&self, channels: &mut Channels) -> std::io::Result<()> {
         let (remembers, owed) = self.log.remembers();
         let started = Instant::now();
-        let (mut pause, mut say) = (AGAIN, started + SAID_AFTER);
+        let (mut backoff, mut say) = (Backoff::new(AGAIN, AGAIN_MAX), started + SAID_AFTER);
         while let Standing::Away { forgot } = self.standings.now() {
             // Each round waits longer, until it is long enough for a slow network.
             let patience = (started.elapsed() / 4).min(self.timeouts.request).max(PATIENCE);
@@ -156,8 +155,7 @@ impl Recall {
                             false => tell(&answers),
                         }
                     }
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(AGAIN_MAX);
+                    tokio::time::sleep(backoff.next_delay()).await;
                 }
                 // A candidate that was not heard may have a vote of its last life.
                 Standing::Owes(_)

@@ -3,6 +3,8 @@
 //!
 //! The copies lie in rings of a fixed size that all files share. A file only notes where its own
 //! are, and a reader copies them out, so that neither idle files nor slow clients hold any.
+//!
+//! Not a cache crate: those hold an allocation for each entry, not ranges of shared rings.
 
 use std::{
     collections::VecDeque,

@@ -1,7 +1,7 @@
 //! The control record that ends a transaction, as a log reads it: without a copy, whatever the bytes
 //! are. Synchronous.
 
-use crate::record::BatchHeader;
+use crate::{base::varint, record::BatchHeader};
 
 /// The end of a transaction, as a control batch tells it (`EndTransactionMarker.java`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,16 +40,7 @@ struct Varints<'a>(&'a [u8]);
 
 impl<'a> Varints<'a> {
     fn next(&mut self) -> Option<i64> {
-        let mut raw = 0u64;
-        for shift in (0..64).step_by(7) {
-            let (byte, rest) = self.0.split_first()?;
-            self.0 = rest;
-            raw |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()));
-            }
-        }
-        None
+        varint::read_zigzag(&mut self.0).ok()
     }
 
     fn take(&mut self, n: i64) -> Option<&'a [u8]> {

@@ -24,6 +24,7 @@ use std::{
 pub(super) use self::gate::GATE;
 pub use self::task::{Turns, follow_up};
 use super::{Flow, Mute, OnClose};
+use crate::base::Backoff;
 
 /// The first and the longest pause of [`wait_while`].
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -87,10 +88,9 @@ pub fn is_contended() -> bool {
 /// Waits without a thread for a congested lock or disk. It polls, because a waiter that was handed
 /// the lock would keep it idle until its next turn.
 pub async fn wait_while(mut is_congested: impl FnMut() -> bool) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     while is_congested() {
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

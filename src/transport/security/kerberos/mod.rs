@@ -1,6 +1,9 @@
 //! GSSAPI, which is Kerberos (RFC 4752, 4121): a client shows a ticket that the KDC made for this service, and
 //! proves that it is its own. Only who comes is agreed on: what follows is sent as it stands, or under TLS.
 //! This file is the server's side; `kdc` and `initiator` are the client's.
+//!
+//! Not a binding to the system's GSSAPI library, which a static binary cannot load. `picky-krb`
+//! lacks the SHA-2 ciphers.
 
 mod ccache;
 mod cipher;

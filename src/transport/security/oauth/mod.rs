@@ -1,6 +1,9 @@
 //! OAUTHBEARER (RFC 7628): a token that somebody issued says who comes, and for how long
 //! (`OAuthBearerSaslServer`, `BrokerJwtValidator`). Signatures are checked by the keys that the issuer
 //! publishes (RFC 7517, 7518).
+//!
+//! Not a JWT crate: the choice of the key and the checks of the claims must be Kafka's or
+//! Strimzi's. The signature algorithms are a library's.
 
 use std::collections::BTreeMap;
 

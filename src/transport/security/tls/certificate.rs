@@ -1,6 +1,6 @@
 //! What a certificate says: whose it is, in Java's words, for which names, and how long. Uses nothing.
 
-use std::{collections::BTreeSet, fmt::Write as _, net::IpAddr};
+use std::{collections::BTreeSet, net::IpAddr};
 
 use der::{Decode as _, Encode as _, Tag, Tagged as _};
 use x509_cert::{
@@ -106,19 +106,13 @@ fn name(name: &GeneralName) -> String {
             let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
             match v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)) {
                 Ok(address) => format!("ip:{address}"),
-                Err(_) => format!("ip:{}", hex(bytes)),
+                Err(_) => format!("ip:{}", hex::encode(bytes)),
             }
         }
-        other => other.to_der().map(|der| format!("other:{}", hex(&der))).unwrap_or_default(),
+        other => {
+            other.to_der().map(|der| format!("other:{}", hex::encode(der))).unwrap_or_default()
+        }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut out, b| {
-        // Writing into a text cannot fail.
-        let _ = write!(out, "{b:02x}");
-        out
-    })
 }
 
 const COMMON_NAME: &str = "2.5.4.3";
@@ -148,7 +142,7 @@ fn attribute(part: &AttributeTypeAndValue) -> String {
         (Some(keyword), Some(value)) => format!("{keyword}={}", escaped(&value)),
         (keyword, _) => {
             let der = part.value.to_der().unwrap_or_default();
-            format!("{}=#{}", keyword.unwrap_or(&oid), hex(&der))
+            format!("{}=#{}", keyword.unwrap_or(&oid), hex::encode(der))
         }
     }
 }

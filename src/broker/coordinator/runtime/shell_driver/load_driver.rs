@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Host, Shared, Shell};
 use crate::{
-    base::{ErrorCode, PartitionId},
+    base::{Backoff, ErrorCode, PartitionId},
     coordinator::runtime::{
         load::{Load, LoadStep, ReplayError},
         machine::Machine as _,
@@ -62,7 +62,7 @@ async fn replay_until_done<H: Host>(
     partition: PartitionId,
     shared: &Shared<H>,
 ) -> Option<Load<H::Shard>> {
-    let mut backoff = BACKOFF_MIN;
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     while !*shell.inner.stopped.borrow() {
         let epoch = loading::<H>(shared)?;
         let error = match replay(shell, partition, shared).await {
@@ -85,8 +85,7 @@ async fn replay_until_done<H: Host>(
             tracing::error!(partition, "Failed to load {}, retrying: {error}", H::KEEPS);
         }
 
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        tokio::time::sleep(backoff.next_delay()).await;
         if is_in_doubt && !shared.resume_load(epoch) {
             break;
         }
