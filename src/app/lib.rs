@@ -24,8 +24,7 @@ pub mod version;
 pub mod tools {
     pub use vltava_console as page;
     pub use vltava_tools::{
-        COMMANDS, args, command, contents, health_check, mirror, output, progress, releases,
-        schema, server_file,
+        args, contents, health_check, mirror, output, progress, releases, schema, server_file,
     };
     pub(crate) use vltava_tools::{complete, doctor, scrub};
 }

@@ -5,19 +5,16 @@ mod defaults;
 mod format;
 mod spelling;
 
-use std::{
-    cell::{Cell, RefCell},
-    path::Path,
-    process::ExitCode,
-};
+use std::{path::Path, process::ExitCode};
 
 use clap::{
-    Arg, ArgAction, Parser,
+    Arg, ArgAction, ArgMatches, Command, Parser,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 use serde::de::DeserializeOwned;
 
-pub use self::format::json_flag;
+pub use self::{defaults::extend, format::json_flag};
+use crate::output;
 use vltava_client::files::FILE_BYTES_MAX;
 pub use vltava_client::files::{environment, read_lossy, read_properties, read_text};
 
@@ -44,66 +41,60 @@ const JSON_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The id under which words are kept that belong to no option.
 const STRAY: &str = "stray words";
 
-thread_local! {
-    /// Where [`options`] has the options of a command put, while it asks for them.
-    static OPTIONS: RefCell<Option<clap::Command>> = const { RefCell::new(None) };
-    static IS_ASKED: Cell<bool> = const { Cell::new(false) };
+/// The name of the script that also runs `tool`, which is its alias.
+pub fn script_name(tool: &Command) -> Option<&str> {
+    tool.get_all_aliases().next()
 }
 
-/// The options of a command, if it reads them by [`parse`]: the command is called for its help, and
-/// leaves them in place of printing it.
-pub fn options(run: fn(&[String]) -> ExitCode) -> Option<clap::Command> {
-    IS_ASKED.set(true);
-    _ = run(&["--help".to_owned()]);
-    IS_ASKED.set(false);
-    OPTIONS.take()
+/// Whether `tool` stands for one of Kafka's Java tools. The server scripts are not among them.
+pub fn is_kafkas(tool: &Command) -> bool {
+    script_name(tool)
+        .is_some_and(|name| name.starts_with("kafka-") && !name.starts_with("kafka-server-"))
 }
 
-/// Reads `args` (without the program's name) as `T`.
+/// Makes a tool and its arguments ready for clap: expands `@file`, rewrites Kafka's spellings, and
+/// adds the default cluster.
 ///
 /// # Errors
-/// The exit code, after help or the mistake was printed.
-pub fn parse<T: Parser>(args: &[String]) -> Result<T, ExitCode> {
-    if IS_ASKED.get() {
-        OPTIONS.set(Some(defaults::extend(T::command())));
-        return Err(ExitCode::SUCCESS);
-    }
-    vltava_client::notice::set_handler(super::output::note);
-    let command = spelling::lenient(as_kafkas(defaults::extend(T::command())));
-    let words = expand(&command, args).map_err(|e| super::output::fail(&e))?;
-    let spelling::Rewritten { mut words, warnings } = spelling::rewrite(&command, words);
-    warnings.iter().for_each(|warning| super::output::note(warning));
-    defaults::fill_in(&command, &mut words).map_err(|e| super::output::fail(&e))?;
-    let name = command.get_name().to_owned();
-    let matches = command.try_get_matches_from(std::iter::once(name).chain(words));
-    let read = matches.and_then(|mut m| {
-        format::select(&m);
-        let read = T::from_arg_matches_mut(&mut m)?;
-        for word in m.try_get_many::<String>(STRAY).ok().flatten().into_iter().flatten() {
-            super::output::note(&format!("ignoring unexpected argument {word}"));
-        }
-        Ok(read)
-    });
-    read.map_err(|e| match e.kind() {
-        ErrorKind::DisplayVersion => super::output::print(&format!("{KAFKA_VERSION}\n")),
-        _ if !e.use_stderr() => super::output::print(&e.to_string()),
-        _ => super::output::fail(gone(&e).unwrap_or_else(|| e.to_string()).trim_end()),
-    })
+/// A file of arguments or a profile cannot be read, or the arguments contradict the tool.
+pub fn prepare(tool: Command, words: &[String]) -> Result<(Command, Vec<String>), String> {
+    let tool = spelling::lenient(as_kafkas(tool));
+    let words = expand(&tool, &spelling::rewrite_for_tool(&tool, words)?)?;
+
+    let spelling::Rewritten { mut words, warnings } = spelling::rewrite(&tool, words);
+    warnings.iter().for_each(|warning| output::note(warning));
+    defaults::fill_in(&tool, &mut words)?;
+    Ok((tool, words))
 }
 
-/// Runs a tool that prints one text: `carry_out` gives it, or why there is none.
-pub(super) fn run<T: Parser>(
-    words: &[String],
-    carry_out: impl FnOnce(&T) -> Result<String, String>,
-) -> ExitCode {
-    match parse(words).map(|arguments| carry_out(&arguments)) {
-        Ok(Ok(text)) => {
-            _ = super::output::print(&text);
-            super::output::exit_code()
-        }
-        Ok(Err(why)) => super::output::fail(&why),
-        Err(code) => code,
+/// Acts on the arguments that no tool reads itself: selects the output format, and warns of strays.
+pub fn apply_common(matches: &ArgMatches) {
+    format::select(matches);
+
+    let strays = levels(matches).filter_map(|level| level.try_get_many::<String>(STRAY).ok()?);
+    for word in strays.flatten() {
+        output::note(&format!("ignoring unexpected argument {word}"));
     }
+}
+
+/// The matches of a command and of the subcommands that were chosen.
+fn levels(matches: &ArgMatches) -> impl Iterator<Item = &ArgMatches> {
+    std::iter::successors(Some(matches), |level| Some(level.subcommand()?.1))
+}
+
+/// Prints clap's help or error, and returns the exit code. clap's own would be 2 for an error.
+pub fn report(error: &clap::Error) -> ExitCode {
+    if !error.use_stderr() {
+        return output::print(&error.to_string());
+    }
+    output::fail(gone(error).unwrap_or_else(|| error.to_string()).trim_end())
+}
+
+/// Parses the arguments of another process, without reading files or printing.
+pub fn parse_quietly<T: Parser>(words: &[String]) -> Option<T> {
+    let tool = spelling::lenient(T::command()).no_binary_name(true);
+    let words = spelling::rewrite(&tool, words.to_vec()).words;
+    T::from_arg_matches(&tool.try_get_matches_from(words).ok()?).ok()
 }
 
 /// Tries how a tool judges its options: lines of them that fit together, and others with a part of what is
@@ -130,8 +121,8 @@ pub(super) fn judge<T: Parser>(
 
 /// The command of a tool of Kafka's, with what all of those have: their version; and, where there are
 /// no subcommands, words that belong to no option do no harm.
-fn as_kafkas(command: clap::Command) -> clap::Command {
-    if !command.get_name().starts_with("kafka-") {
+fn as_kafkas(command: Command) -> Command {
+    if !is_kafkas(&command) {
         return command;
     }
     let takes_words = command.has_subcommands() || command.get_positionals().next().is_some();
@@ -148,11 +139,11 @@ fn gone(error: &clap::Error) -> Option<String> {
         .then(|| format!("{option} is no longer supported: {cure}"))
 }
 
-fn expand(command: &clap::Command, args: &[String]) -> Result<Vec<String>, String> {
+fn expand(command: &Command, args: &[String]) -> Result<Vec<String>, String> {
     let mut out: Vec<String> = Vec::new();
     for arg in args {
         // Of Kafka's tools only the storage tool reads such files; in the others `@x` is a value.
-        let is_value = command.get_name() != "kafka-storage"
+        let is_value = command.get_name() != "storage"
             && out.last().is_some_and(|option| spelling::awaits_value(command, option));
         let is_file = |path: &&str| !path.is_empty() && (!is_value || Path::new(path).is_file());
         match arg.strip_prefix('@').filter(is_file) {
@@ -198,6 +189,8 @@ pub(super) fn joined(all: impl IntoIterator<Item = impl ToString>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::{CommandFactory, FromArgMatches};
+
     use super::*;
     use crate::{base::ports::Fs, os::OsFs};
 
@@ -222,7 +215,7 @@ mod tests {
     #[test]
     fn words_that_belong_to_no_option_do_no_harm() {
         #[derive(Debug, Parser)]
-        #[command(name = "kafka-tool")]
+        #[command(alias = "kafka-tool.sh", no_binary_name = true)]
         struct Tool {
             #[arg(long)]
             topic: String,
@@ -231,7 +224,8 @@ mod tests {
         }
         let read = |text: &str| {
             let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
-            parse::<Tool>(&words)
+            let (tool, words) = prepare(Tool::command(), &words).unwrap();
+            tool.try_get_matches_from(words).and_then(|matches| Tool::from_arg_matches(&matches))
         };
         let tool = read("--list a --topic a a").unwrap();
         assert!(tool.list && tool.topic == "a");
@@ -244,7 +238,7 @@ mod tests {
         let path = dir.path().join("args");
         OsFs.write_atomic(&path, b"-t\nid with space\n").unwrap();
         let args = ["format".to_owned(), format!("@{}", path.display()), "-g".to_owned()];
-        let tool = clap::Command::new("kafka-tool").arg(Arg::new("group").long("group"));
+        let tool = Command::new("kafka-tool").arg(Arg::new("group").long("group"));
         assert_eq!(expand(&tool, &args).unwrap(), ["format", "-t", "id with space", "-g"]);
         assert!(expand(&tool, &["@/no/such/file".to_owned()]).is_err());
         let value = ["--group", "@/no/such/file"].map(str::to_owned);

@@ -10,7 +10,6 @@ use super::{
         self, Admin, AdminError,
         configs::{Change, Kind},
     },
-    args,
     output::{fail, print},
     table,
 };
@@ -19,8 +18,8 @@ use crate::{base::ports::Entropy as _, os::OsEntropy};
 
 /// This tool helps to manipulate and describe client metrics configurations.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-client-metrics", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// Alter the configuration for the client metrics resource.
@@ -57,11 +56,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
         Ok(text) => print(&text),
         Err(AdminError::Usage(text)) => fail(&text),

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use clap::{Arg, Command, Parser};
+use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser};
 
 use crate::{
     admin::{self, AdminError},
@@ -19,10 +19,17 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const CLUSTER_OPTIONS: [&str; 3] = ["bootstrap-server", "command-config", "profile"];
 
 #[derive(Debug, Parser)]
-#[command(name = "vltava completions")]
+#[command(no_binary_name = true)]
 struct Lookup {
     #[command(flatten)]
     connection: Connection,
+}
+
+impl Lookup {
+    fn read(words: &[String]) -> Option<Self> {
+        let (command, words) = args::prepare(args::extend(Self::command()), words).ok()?;
+        Self::from_arg_matches(&command.try_get_matches_from(words).ok()?).ok()
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -125,7 +132,7 @@ fn read<'a>(command: &Command, words: &'a [String]) -> Option<Request<'a>> {
         "group" => Kind::Group,
         "user" => Kind::User,
         "profile" => Kind::Profile,
-        "name" if command.get_name() == "vltava profile" => Kind::Profile,
+        "name" if command.get_name() == "profile" => Kind::Profile,
         _ => return None,
     };
     Some(Request { kind, prefix, cluster })
@@ -145,9 +152,8 @@ fn cluster_option(arg: &Arg, value: &str) -> Option<String> {
 fn look_up(kind: Kind, cluster: &[String]) -> Option<Vec<String>> {
     let names = async {
         let connect = || {
-            let lookup =
-                args::parse::<Lookup>(cluster).map_err(|_| AdminError::usage("no cluster"));
-            Ok::<_, AdminError>(lookup?.connection.admin()?.silent())
+            let lookup = Lookup::read(cluster).ok_or_else(|| AdminError::usage("no cluster"))?;
+            Ok::<_, AdminError>(lookup.connection.admin()?.silent())
         };
         match kind {
             Kind::Topic => topic::names(&mut connect()?).await,

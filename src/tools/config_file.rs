@@ -29,8 +29,8 @@ const BROKER: i8 = 4;
 
 /// Show the differences between a running broker's configs and a configuration file.
 #[derive(Debug, Parser)]
-#[command(name = "vltava config diff", arg = args::json_flag())]
-struct Diff {
+#[command(arg = args::json_flag())]
+pub struct Diff {
     /// The configuration file. Its node.id selects the broker to compare with.
     file: PathBuf,
     /// Comma-separated list of brokers to connect to, as host:port.
@@ -45,11 +45,7 @@ struct Diff {
 }
 
 /// Runs `config diff`: 0 if there is no difference, else 1.
-pub(super) fn diff(words: &[String]) -> ExitCode {
-    let arguments: Diff = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn diff(arguments: Diff) -> ExitCode {
     let config = match server_file::load(&arguments.file, arguments.overrides.clone()) {
         Ok((config, _)) => config,
         Err(e) => return fail(&e),

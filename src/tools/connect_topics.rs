@@ -23,8 +23,8 @@ const FAILED: u8 = 3;
 
 /// Manage the internal topics of Kafka Connect clusters.
 #[derive(Debug, Parser)]
-#[command(name = "connect-internal-topics", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -43,11 +43,8 @@ struct Create {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let Command::Create(create) = match args::parse::<Arguments>(words) {
-        Ok(arguments) => arguments.command,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
+    let Command::Create(create) = arguments.command;
     let failed = |code: u8, text: &str| {
         _ = fail(text);
         ExitCode::from(code)

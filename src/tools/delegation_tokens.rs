@@ -27,8 +27,8 @@ use crate::{
 
 /// This tool helps to create, renew, expire, or describe delegation tokens.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-delegation-tokens", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// Create a new token.
@@ -67,11 +67,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let mut out = String::new();
     let done = carry_out(&arguments, &mut out);
     if !arguments.json {

@@ -16,15 +16,15 @@ use super::{
     },
     args,
     base::ErrorCode,
-    output::{note, record_failure},
+    output::{finish, note, record_failure},
     table::{Cell, Table, Width, json},
 };
 use crate::bootstrap::Servers;
 
 /// This tool helps to delete records of the given partitions down to the specified offset.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-delete-records", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// REQUIRED: a JSON file with the new start offset of each partition, -1 for its end:
@@ -50,10 +50,8 @@ struct Start {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| {
-        carry_out(a).map(|answers| told(answers, a.json)).map_err(|e| e.with_class())
-    })
+pub fn run(a: &Arguments) -> ExitCode {
+    finish(carry_out(a).map(|answers| told(answers, a.json)).map_err(|e| e.with_class()))
 }
 
 fn carry_out(a: &Arguments) -> Result<Answers<i64>, AdminError> {

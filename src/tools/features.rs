@@ -7,7 +7,6 @@ use serde_json::json;
 
 use super::{
     admin::{self, Admin, AdminError},
-    args,
     output::{self, print},
     releases::{self, name_and_level, release},
     table,
@@ -23,8 +22,8 @@ use crate::{
 
 /// This tool manages feature flags in Kafka.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-features", disable_help_subcommand = true, infer_long_args = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true, infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     nodes: Nodes,
     /// Print JSON.
@@ -106,8 +105,8 @@ enum Kind {
 type Levels = BTreeMap<String, i16>;
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(a).map_err(|e| e.to_string()))
+pub fn run(a: &Arguments) -> ExitCode {
+    output::finish(carry_out(a).map_err(|e| e.to_string()))
 }
 
 fn carry_out(a: &Arguments) -> Result<String, AdminError> {

@@ -8,8 +8,7 @@ use vltava_client::{partial::Gap, pattern::TopicPattern};
 
 use super::{
     admin::{self, Admin, AdminError, partitions::TopicPartition},
-    args,
-    output::{accept, note, record_failure, warn},
+    output::{accept, finish, note, record_failure, warn},
     table::{Table, Width, json},
     topics,
 };
@@ -27,8 +26,8 @@ const TIMES: [(&str, i64); 6] = [
 
 /// An interactive shell for getting topic-partition offsets.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-get-offsets", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// The partitions, as topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3. Topics are regular
@@ -82,10 +81,8 @@ impl Pattern {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| {
-        carry_out(a).map_err(|e| format!("Error occurred: {}", e.with_class()))
-    })
+pub fn run(a: &Arguments) -> ExitCode {
+    finish(carry_out(a).map_err(|e| format!("Error occurred: {}", e.with_class())))
 }
 
 fn carry_out(a: &Arguments) -> Result<String, AdminError> {

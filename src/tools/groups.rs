@@ -6,7 +6,6 @@ use clap::Parser;
 
 use super::{
     admin::{self, AdminError, groups::type_name},
-    args,
     output::{self, fail, print},
     table::{Cell, Table, Width, json},
 };
@@ -16,8 +15,8 @@ use crate::wire::api::groups::ListedGroup;
 
 /// This tool helps to list groups of all types.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-groups", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// List the groups.
@@ -44,11 +43,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let kind = arguments.group_type.as_deref().map(type_name);
     if kind == Some("Unknown") {
         return fail("--group-type must be a valid group type.");

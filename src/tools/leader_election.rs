@@ -32,8 +32,8 @@ const TIMEOUT_MS: i32 = 30_000;
 /// This tool attempts to elect a new leader for a set of topic partitions. The type of elections
 /// supported are preferred replicas and unclean replicas.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-leader-election", infer_long_args = true, arg = args::json_flag())]
-struct Arguments {
+#[command(infer_long_args = true, arg = args::json_flag())]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// REQUIRED. preferred: the first replica, if it is in sync. unclean: any replica, if none is
@@ -53,7 +53,7 @@ struct Arguments {
     #[arg(long, value_name = "FILE")]
     path_to_json_file: Option<PathBuf>,
     /// Deprecated: use --command-config.
-    // `run` puts the new name in its place.
+    // `renamed` puts the new name in its place.
     #[arg(long = "admin.config", value_name = "FILE")]
     _admin_config: Option<PathBuf>,
 }
@@ -75,15 +75,13 @@ struct Named {
     partition: i32,
 }
 
+/// Puts `--command-config` in the place of its deprecated name.
+pub(crate) fn renamed(words: &[String]) -> Vec<String> {
+    words.iter().map(|word| word.replacen("--admin.config", "--command-config", 1)).collect()
+}
+
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let old = "--admin.config";
-    let words: Vec<String> =
-        words.iter().map(|word| word.replacen(old, "--command-config", 1)).collect();
-    let arguments: Arguments = match args::parse(&words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
         Ok((text, 0)) => print(&text),
         Ok((text, failed)) => {

@@ -14,8 +14,8 @@ use crate::wire::api::cluster::{DescribeLogDirsResponse, DescribeLogDirsResult};
 
 /// This tool helps to query log directory usage on the specified brokers.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-log-dirs", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// REQUIRED: describe the log directories.
@@ -33,8 +33,8 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(a).map_err(|e| e.with_class()))
+pub fn run(a: &Arguments) -> ExitCode {
+    output::finish(carry_out(a).map_err(|e| e.with_class()))
 }
 
 fn carry_out(a: &Arguments) -> Result<String, AdminError> {

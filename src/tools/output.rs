@@ -10,7 +10,7 @@ use std::{
     io::{self, IsTerminal as _, Write as _},
     process::ExitCode,
     sync::{
-        Mutex, MutexGuard, OnceLock, PoisonError,
+        Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -20,17 +20,8 @@ use serde_json::Value;
 pub(crate) use vltava_client::notice::harmless;
 use vltava_client::partial::{Gap, Gaps, Partial};
 
-/// The option that requested JSON.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum JsonOption {
-    /// `--json`, which keeps its released exit code for a missing group.
-    Flag,
-    /// `--output json`.
-    Output,
-}
-
 /// A process runs one command, whose arguments set this.
-static JSON: OnceLock<JsonOption> = OnceLock::new();
+static IS_JSON: AtomicBool = AtomicBool::new(false);
 
 /// Whether the command is a short form, which has no scripts of Kafka's to stay compatible with.
 static IS_SHORT_FORM: AtomicBool = AtomicBool::new(false);
@@ -56,19 +47,19 @@ pub(super) fn pass(text: &str) {
     }
 }
 
-pub(crate) fn select_json(option: JsonOption) {
-    JSON.get_or_init(|| option);
+pub(crate) fn select_json() {
+    IS_JSON.store(true, Relaxed);
 }
 
 /// Whether the command was asked for JSON.
 #[must_use]
 pub fn is_json() -> bool {
-    JSON.get().is_some()
+    IS_JSON.load(Relaxed)
 }
 
 /// Whether a missing group or a partial result is a failure. In Kafka's tools it is not.
 pub(crate) fn is_strict() -> bool {
-    JSON.get() == Some(&JsonOption::Output) || is_short_form()
+    is_json() || is_short_form()
 }
 
 /// From now on the tools are [`is_strict`], and report errors on standard error.
@@ -222,6 +213,17 @@ pub(crate) fn record_failure() {
 /// The exit code of a command that ran to its end: 1 if a part of it failed.
 pub fn exit_code() -> ExitCode {
     ExitCode::from(u8::from(FAILED.load(Relaxed) || UNWRITABLE.load(Relaxed)))
+}
+
+/// Ends a tool that prints one text: prints it, or why there is none.
+pub(crate) fn finish(result: Result<String, String>) -> ExitCode {
+    match result {
+        Ok(text) => {
+            _ = print(&text);
+            exit_code()
+        }
+        Err(why) => fail(&why),
+    }
 }
 
 /// A number as `Double.toString` writes it.

@@ -24,8 +24,7 @@ const EXTENSION: &str = ".properties";
 
 /// Store the addresses and credentials of clusters, for the other commands.
 #[derive(Debug, Parser)]
-#[command(name = "vltava profile")]
-struct Arguments {
+pub struct Arguments {
     #[command(subcommand)]
     action: Action,
 }
@@ -151,8 +150,12 @@ fn store(file: &Path, text: &str) -> Result<(), String> {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| match &a.action {
+pub fn run(a: &Arguments) -> ExitCode {
+    output::finish(carry_out(&a.action))
+}
+
+fn carry_out(action: &Action) -> Result<String, String> {
+    match action {
         Action::Set { name, bootstrap_server, command_config, registry_url, keep } => {
             let file = file_of(name)?;
             crate::client::bootstrap::parse(SERVERS, bootstrap_server)?;
@@ -213,7 +216,7 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
             OsFs.remove_file(&file).map_err(|e| format!("{}: {e}", file.display()))?;
             Ok(format!("Deleted profile {name}.\n"))
         }
-    })
+    }
 }
 
 pub(crate) fn names() -> Result<Vec<String>, String> {

@@ -35,8 +35,8 @@ const NAMED: usize = 20;
 /// Check whether a node can be stopped safely. Exits with 0 if so; otherwise prints the impact and
 /// exits with 1.
 #[derive(Debug, Parser)]
-#[command(name = "vltava safe-to-stop", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The id of the broker or controller.
     node: i32,
     /// Comma-separated list of brokers to connect to, as host:port.
@@ -113,11 +113,7 @@ struct Partition {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let impacts = match harm(&arguments) {
         Ok(impacts) => impacts,
         Err(e) => return fail(&e.to_string()),

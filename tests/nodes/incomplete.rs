@@ -18,9 +18,8 @@ const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
 /// Each report, and what it lacks without broker 2.
-const REPORTS: [(&str, &str); 10] = [
+const REPORTS: [(&str, &str); 9] = [
     ("consumer-groups --list", NO_GROUPS),
-    ("consumer-groups --list --json", NO_GROUPS),
     ("consumer-groups --describe --all-groups", NO_GROUPS),
     ("share-groups --list", NO_GROUPS),
     ("streams-groups --list", NO_GROUPS),
@@ -91,7 +90,7 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
     for topic in ["__consumer_offsets", "__transaction_state"] {
         node.make(&requests::place(topic, &[&[2], &[2], &[2]]));
     }
-    for (line, _) in REPORTS {
+    for line in REPORTS.map(|(line, _)| line).into_iter().chain(["consumer-groups --list --json"]) {
         let ran = run(node, line);
         assert!(ran.is_success && !ran.err.contains(WARNING), "{line}: {ran:?}");
     }
@@ -134,7 +133,11 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
         let page = view(node, path);
         assert!(page.contains("The result is incomplete") && page.contains(gap), "{path}: {page}");
     }
-    for line in ["groups --list --output json", "consumer-groups --delete --all-groups"] {
+    for line in [
+        "groups --list --output json",
+        "consumer-groups --list --json",
+        "consumer-groups --delete --all-groups",
+    ] {
         let ran = run(node, line);
         assert!(!ran.is_success && ran.warns(NO_GROUPS), "{line}: {ran:?}");
         assert!(!ran.out.contains("successful"), "{line}: {ran:?}");
@@ -309,11 +312,11 @@ fn the_deletion_hold_stays_on_for_replicas_that_cannot_be_checked() {
 }
 
 #[test]
-fn a_missing_group_fails_only_with_output_json() {
+fn a_missing_group_fails_only_with_json_output() {
     let node = Node::alone("");
     node.make(&requests::place("__consumer_offsets", &[&[1]]));
 
-    for (options, is_success) in [("", true), (" --json", true), (" --output json", false)] {
+    for (options, is_success) in [("", true), (" --json", false), (" --output json", false)] {
         let ran = run(&node, &format!("consumer-groups --describe --group none{options}"));
         assert_eq!(ran.is_success, is_success, "{options}: {ran:?}");
         assert!(format!("{}{}", ran.out, ran.err).contains("Group none not found"), "{ran:?}");

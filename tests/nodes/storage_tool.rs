@@ -249,7 +249,7 @@ fn usage_mistakes_give_one_and_help_gives_nought() {
         let args: Vec<_> = ["storage"].into_iter().chain(args.split_whitespace()).collect();
         let ran = s.run(&args);
         assert_eq!((ran.out.as_str(), ran.code), ("", 1), "{args:?}: {ran:?}");
-        assert!(ran.err.contains("Usage: kafka-storage"), "{args:?}: {ran:?}");
+        assert!(ran.err.contains("Usage: vltava storage"), "{args:?}: {ran:?}");
     }
     for args in [["storage", "--help"], ["server", "--version"]] {
         let ran = s.run(&args);

@@ -24,8 +24,8 @@ use crate::{
 
 /// Write, check and expire the cluster's restore points. `vltava restore list` shows them.
 #[derive(Debug, Parser)]
-#[command(name = "vltava backup", disable_help_subcommand = true, arg = args::json_flag())]
-struct Arguments {
+#[command(disable_help_subcommand = true, arg = args::json_flag())]
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -191,11 +191,7 @@ fn show(report: &Report, mut data: Value) -> ExitCode {
     }
 }
 
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let Arguments { command } = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(Arguments { command }: Arguments) -> ExitCode {
     let mut data = json!({});
     let done = vltava_client::admin::run(async { Ok(execute(command, &mut data).await) });
     done.unwrap_or_else(|e| Err(text(e)))

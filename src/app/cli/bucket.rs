@@ -15,8 +15,8 @@ const CLAIM_PAUSE: Duration = Duration::from_millis(250);
 /// Claim the cluster's bucket, repair its lists of segments, or remove unknown objects. `vltava
 /// doctor` says when one is needed.
 #[derive(Debug, Parser)]
-#[command(name = "vltava bucket", disable_help_subcommand = true, arg = args::json_flag())]
-struct Arguments {
+#[command(disable_help_subcommand = true, arg = args::json_flag())]
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -181,11 +181,6 @@ async fn execute(command: Command) -> Result<ExitCode, AdminError> {
     }
 }
 
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::parse(words).map_or_else(
-        |code| code,
-        |Arguments { command }| {
-            vltava_client::admin::run(execute(command)).unwrap_or_else(|e| fail(&e.to_string()))
-        },
-    )
+pub(super) fn run(Arguments { command }: Arguments) -> ExitCode {
+    vltava_client::admin::run(execute(command)).unwrap_or_else(|e| fail(&e.to_string()))
 }

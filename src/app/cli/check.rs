@@ -17,8 +17,8 @@ use crate::{
 
 /// Validate a server configuration file without starting the server.
 #[derive(Debug, Parser)]
-#[command(name = "vltava config check", arg = args::json_flag())]
-struct Check {
+#[command(arg = args::json_flag())]
+pub(super) struct Check {
     /// The server configuration file.
     file: PathBuf,
     /// Override a property of the file, as with `server start`.
@@ -27,11 +27,7 @@ struct Check {
 }
 
 /// Runs `config check`: 0 if a node would start with the file on this machine.
-pub(super) fn config(words: &[String]) -> ExitCode {
-    let arguments: Check = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn config(arguments: Check) -> ExitCode {
     let file = arguments.file.display().to_string();
     let to_json = |node: Option<i32>, problems: &[String], warnings: &[String]| {
         json!({
@@ -72,6 +68,6 @@ pub(super) fn config(words: &[String]) -> ExitCode {
 }
 
 /// Runs `doctor`.
-pub(super) fn doctor(words: &[String]) -> ExitCode {
-    tools::doctor::run(words, |config| preflight::ahead(config, Use::of(config), None))
+pub(super) fn doctor(arguments: tools::doctor::Arguments) -> ExitCode {
+    tools::doctor::run(arguments, |config| preflight::ahead(config, Use::of(config), None))
 }

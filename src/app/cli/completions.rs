@@ -3,15 +3,11 @@
 
 use std::process::ExitCode;
 
-use clap::{Command, Parser, ValueEnum};
+use clap::{Command, CommandFactory as _, Parser, ValueEnum};
 use clap_complete::Shell;
 
-use super::{
-    find,
-    manual::{named_tools, whole},
-    print,
-};
-use crate::tools::{args, complete};
+use super::{line::Call, manual, print, tree::Vltava};
+use crate::tools::complete;
 
 /// The first argument by which the scripts call [`names`].
 pub(super) const HOOK: &str = "__complete";
@@ -38,8 +34,7 @@ const FISH_CALL: &str = "vltava __complete (commandline -opc) (commandline -ct) 
 
 /// Print shell completions, for example: source <(vltava completions bash)
 #[derive(Debug, Parser)]
-#[command(name = "vltava completions")]
-struct Arguments {
+pub(super) struct Arguments {
     /// The shell.
     shell: ShellName,
 }
@@ -52,17 +47,13 @@ enum ShellName {
 }
 
 /// Prints what a shell needs to complete the options of all tools, for `source`.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let shell = match args::parse(words) {
-        Ok(Arguments { shell }) => shell,
-        Err(code) => return code,
-    };
-
-    let commands = named_tools().chain([("vltava".to_owned(), whole())]);
-    print(&commands.map(|(name, command)| script(shell, &name, command)).collect::<String>())
+pub(super) fn run(Arguments { shell }: Arguments) -> ExitCode {
+    let scripts = manual::programs().into_iter().map(|command| script(shell, command));
+    print(&scripts.collect::<String>())
 }
 
-fn script(shell: ShellName, name: &str, mut command: Command) -> String {
+fn script(shell: ShellName, mut command: Command) -> String {
+    let name = &command.get_name().to_owned();
     let mut generate = |shell: Shell, name: &str| {
         let mut out = Vec::new();
         clap_complete::generate(shell, &mut command, name, &mut out);
@@ -89,7 +80,8 @@ fn script(shell: ShellName, name: &str, mut command: Command) -> String {
 
 /// Prints the names that complete the last word of `line`. Fails if that word is no name.
 pub(super) fn names(line: &[String]) -> ExitCode {
-    let names = find(line)
-        .and_then(|(command, words)| complete::names(args::options(command.run)?, &words));
+    let tree = Vltava::command();
+    let names =
+        Call::find(&tree, line).and_then(|call| complete::names(call.tool.clone(), &call.words));
     names.map_or(ExitCode::FAILURE, |names| print(&names.join("\n")))
 }

@@ -38,10 +38,6 @@ use crate::{
     },
 };
 
-const USAGE: &str = "\
-usage: vltava container [--check | --write-config FILE | --edited-config FILE | --strimzi [--check]]
-vltava container --help describes the options.";
-
 /// Where the system says what is mounted.
 const MOUNTS: &str = "/proc/self/mountinfo";
 const MOUNTS_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -53,17 +49,16 @@ const TOPIC_RETRY: Duration = Duration::from_millis(500);
 
 /// Start a node configured by the container's environment variables; see docs/container.md.
 #[derive(Debug, clap::Parser)]
-#[command(name = "vltava container")]
-struct Definition {
+pub(super) struct Arguments {
     /// Check the health of the node in this container, and exit with 0 if it is healthy. After
     /// --strimzi: only check that its configuration lets it start.
     #[arg(long)]
     check: bool,
     /// Write the configuration as a properties file, and start nothing.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", exclusive = true)]
     write_config: Option<String>,
     /// Start with the changes made to FILE since --write-config wrote it.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", exclusive = true)]
     edited_config: Option<String>,
     /// Start the node of a pod of Strimzi's operator; see docs/strimzi.md.
     #[arg(long)]
@@ -78,33 +73,29 @@ pub(super) enum Action<'a> {
     Write(&'a str),
     Strimzi,
     CheckStrimzi,
-    Help,
 }
 
-pub(super) fn parse(words: &[String]) -> Option<Action<'_>> {
-    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => Some(Action::Start(None)),
-        ["--edited-config", file] => Some(Action::Start(Some(file))),
-        ["--check"] => Some(Action::Check),
-        ["--write-config", file] => Some(Action::Write(file)),
-        ["--strimzi"] => Some(Action::Strimzi),
-        ["--strimzi", "--check"] => Some(Action::CheckStrimzi),
-        ["--help" | "-h"] => Some(Action::Help),
-        _ => None,
+impl Arguments {
+    pub(super) fn action(&self) -> Action<'_> {
+        match (self.write_config.as_deref(), self.strimzi, self.check) {
+            (Some(file), ..) => Action::Write(file),
+            (None, true, true) => Action::CheckStrimzi,
+            (None, true, false) => Action::Strimzi,
+            (None, false, true) => Action::Check,
+            (None, false, false) => Action::Start(self.edited_config.as_deref()),
+        }
     }
 }
 
 /// Runs the command; returns when the node has stopped.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let outcome = match parse(words) {
-        Some(Action::Start(edited)) => with_config(edited, start),
-        Some(Action::Check) => check().map(|()| ExitCode::SUCCESS),
-        Some(Action::Write(file)) => with_sources(|sources| write(sources, file))
+pub(super) fn run(arguments: Arguments) -> ExitCode {
+    let outcome = match arguments.action() {
+        Action::Start(edited) => with_config(edited, start),
+        Action::Check => check().map(|()| ExitCode::SUCCESS),
+        Action::Write(file) => with_sources(|sources| write(sources, file))
             .inspect_err(|_| container_user::retry_as_volume_user()),
-        Some(Action::Strimzi) => strimzi::start(),
-        Some(Action::CheckStrimzi) => strimzi::check().map(|()| ExitCode::SUCCESS),
-        Some(Action::Help) => return super::manual::help_of::<Definition>(),
-        None => return fail(USAGE),
+        Action::Strimzi => strimzi::start(),
+        Action::CheckStrimzi => strimzi::check().map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|e| fail(&e))
 }
@@ -128,11 +119,11 @@ fn check() -> Result<(), String> {
     std::env::set_current_dir(&directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     let (config, _) = match start {
         Start::Container(edited) => with_variables(environment, edited.as_deref(), load)?,
-        Start::Server(server::Arguments { file, overrides, .. }) => load(&Sources {
-            path: &file.display().to_string(),
-            text: &read_config(&file)?,
+        Start::Server(started) => load(&Sources {
+            path: &started.file.display().to_string(),
+            text: &read_config(&started.file)?,
             environment,
-            overrides,
+            overrides: started.overrides(),
             ..host_sources()
         })?,
     };

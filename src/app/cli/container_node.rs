@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{container, container_user, server};
-use crate::os::OsFs;
+use crate::{os::OsFs, tools::args::parse_quietly};
 
 /// Where the images have the binary.
 const PROGRAM: &str = "/opt/kafka/bin/vltava";
@@ -46,7 +46,7 @@ fn start_of(args: &[String]) -> Option<Start> {
     let (program, words) = args.split_first()?;
     let words = match (Path::new(program).file_name()?.to_str()?, words) {
         ("vltava", [command, words @ ..]) if command == "container" => {
-            return match container::parse(words)? {
+            return match parse_quietly::<container::Arguments>(words)?.action() {
                 container::Action::Start(file) => Some(Start::Container(file.map(str::to_owned))),
                 _ => None,
             };
@@ -55,10 +55,7 @@ fn start_of(args: &[String]) -> Option<Start> {
         ("kafka-server-start" | "kafka-server-start.sh", words) => words,
         _ => return None,
     };
-    match server::parse(words) {
-        Ok(server::Ask::Start(arguments)) => Some(Start::Server(arguments)),
-        _ => None,
-    }
+    parse_quietly(words).map(Start::Server)
 }
 
 fn invocation(process: &Path) -> Option<Invocation> {
@@ -106,6 +103,7 @@ mod tests {
         for line in [
             "vltava container --check",
             "vltava container --write-config f",
+            "vltava container --edited-config f --check",
             "bash -c kafka-server-start",
             "kafka-topics --list",
         ] {

@@ -1,153 +1,127 @@
-//! What `vltava --help` prints.
+//! What `vltava --help` prints. clap lists subcommands under one heading and without those of groups,
+//! so this page is ours. The summaries come from the tree.
 
 use std::fmt::Write as _;
 
-/// All commands by group, each with what it does.
-const GROUPS: &[(&str, &[(&str, &str)])] = &[
+use clap::Command;
+
+use super::tree;
+
+/// All tools by heading.
+const HEADINGS: &[(&str, &[&str])] = &[
     (
         "Daily use, as in: vltava topic create orders -b localhost:9092",
         &[
-            ("topic", "List, describe, create, alter and delete topics"),
-            ("produce", "Write values or JSON Lines to a topic"),
-            ("consume", "Print, search or follow a topic as JSON Lines"),
-            ("group", "List, describe, reset and delete groups"),
-            ("user", "List, describe, create, alter and delete SCRAM users"),
-            ("acl list", "List ACLs"),
-            ("acl add", "Allow or deny a user access"),
-            ("acl remove", "Remove such ACLs"),
-            ("profile", "Store the addresses and credentials of clusters"),
+            "topic",
+            "produce",
+            "consume",
+            "group",
+            "user",
+            "acl list",
+            "acl add",
+            "acl remove",
+            "profile",
         ],
     ),
-    (
-        "Run a node",
-        &[
-            ("dev", "Start a local cluster, with no configuration"),
-            ("server start", "Start a node from a server.properties"),
-            ("server stop", "Stop the nodes on this machine"),
-            ("storage", "Format log directories, or set up a secure cluster"),
-            ("container", "Start a node from a container's variables"),
-        ],
-    ),
-    (
-        "Migrate",
-        &[
-            ("takeover", "Take over Apache Kafka's directories, or roll back"),
-            ("mirror", "Mirror a running cluster, and switch to the mirror"),
-        ],
-    ),
+    ("Run a node", &["dev", "server start", "server stop", "storage", "container"]),
+    ("Migrate", &["takeover", "mirror"]),
     (
         "Diagnose",
         &[
-            ("doctor", "Diagnose problems of a node or a cluster"),
-            ("config check", "Validate a node's configuration file"),
-            ("config diff", "Compare a file with a running broker"),
-            ("safe-to-stop", "Check that a node can stop without an outage"),
-            ("scrub", "Verify logs, and repair corrupt ones"),
-            ("dump-log", "Print log segments and indexes"),
-            ("log-dirs", "Show replicas and sizes by log directory"),
-            ("broker-api-versions", "List the API versions of each broker"),
+            "doctor",
+            "config check",
+            "config diff",
+            "safe-to-stop",
+            "scrub",
+            "dump-log",
+            "log-dirs",
+            "broker-api-versions",
         ],
     ),
     (
         "Topics and records",
         &[
-            ("topics", "Manage topics with the options of kafka-topics.sh"),
-            ("undelete", "Restore a deleted topic"),
-            ("apply", "Make topics, users, ACLs and schemas match YAML files"),
-            ("export", "Write a cluster as such files"),
-            ("configs", "Describe and alter configs, quotas and SCRAM users"),
-            ("console-producer", "Produce lines from standard input"),
-            ("console-consumer", "Print the records of a topic"),
-            ("console-share-consumer", "Print records as a member of a share group"),
-            ("get-offsets", "Show partition offsets"),
-            ("delete-records", "Delete records up to an offset"),
-            ("transactions", "List, describe and abort transactions"),
+            "topics",
+            "undelete",
+            "apply",
+            "export",
+            "configs",
+            "console-producer",
+            "console-consumer",
+            "console-share-consumer",
+            "get-offsets",
+            "delete-records",
+            "transactions",
         ],
     ),
     (
         "Schemas",
         &[
-            ("schemas", "List, register, check, compare and copy schemas"),
-            ("avro-console-producer", "Produce lines of JSON as Avro"),
-            ("avro-console-consumer", "Print Avro records as JSON"),
-            ("protobuf-console-producer", "Produce lines of JSON as Protobuf"),
-            ("protobuf-console-consumer", "Print Protobuf records as JSON"),
-            ("json-schema-console-producer", "Produce lines of JSON as JSON Schema"),
-            ("json-schema-console-consumer", "Print JSON Schema records as JSON"),
+            "schemas",
+            "avro-console-producer",
+            "avro-console-consumer",
+            "protobuf-console-producer",
+            "protobuf-console-consumer",
+            "json-schema-console-producer",
+            "json-schema-console-consumer",
         ],
     ),
     (
         "Groups",
         &[
-            ("groups", "List groups of all types"),
-            ("consumer-groups", "Describe consumer groups, and reset offsets"),
-            ("share-groups", "Describe share groups, and reset offsets"),
-            ("streams-groups", "Describe streams groups, and reset offsets"),
-            ("streams-application-reset", "Reset a Kafka Streams application"),
-            ("connect-internal-topics", "Create the internal topics of Kafka Connect"),
+            "groups",
+            "consumer-groups",
+            "share-groups",
+            "streams-groups",
+            "streams-application-reset",
+            "connect-internal-topics",
         ],
     ),
     (
         "Cluster",
         &[
-            ("cluster", "Show the cluster id and brokers, or unregister one"),
-            ("metadata-quorum", "Describe the quorum, and add or remove controllers"),
-            ("balance", "Even out replicas, bytes and leaders"),
-            ("decommission", "Drain a node, and remove it from the cluster"),
-            ("recover", "Rebuild a quorum that has lost its majority"),
-            ("backup", "Write, check and expire restore points"),
-            ("restore", "Restore a cluster, or one topic, from the bucket"),
-            ("bucket", "Claim the bucket, repair its lists, or remove unknown objects"),
-            ("reassign-partitions", "Move replicas between brokers and directories"),
-            ("leader-election", "Run preferred or unclean leader elections"),
-            ("features", "Describe, upgrade and downgrade feature levels"),
-            ("client-metrics", "Manage client metrics subscriptions"),
+            "cluster",
+            "metadata-quorum",
+            "balance",
+            "decommission",
+            "recover",
+            "backup",
+            "restore",
+            "bucket",
+            "reassign-partitions",
+            "leader-election",
+            "features",
+            "client-metrics",
         ],
     ),
-    (
-        "Security",
-        &[
-            ("acls", "Manage ACLs with the options of kafka-acls.sh"),
-            ("acl explain", "Show which ACL allows or denies an operation"),
-            ("acl learn", "Propose ACLs from the denials in a log"),
-            ("delegation-tokens", "Create, renew and expire delegation tokens"),
-        ],
-    ),
+    ("Security", &["acls", "acl explain", "acl learn", "delegation-tokens"]),
     (
         "Test and measure",
         &[
-            ("producer-perf-test", "Measure producer throughput and latency"),
-            ("consumer-perf-test", "Measure consumer throughput"),
-            ("share-consumer-perf-test", "Measure share consumer throughput"),
-            ("e2e-latency", "Measure end-to-end latency"),
-            ("verifiable-producer", "Produce, and report each record as JSON"),
-            ("verifiable-consumer", "Consume, and report each event as JSON"),
-            ("histcheck", "Check the history of a fault test"),
+            "producer-perf-test",
+            "consumer-perf-test",
+            "share-consumer-perf-test",
+            "e2e-latency",
+            "verifiable-producer",
+            "verifiable-consumer",
+            "histcheck",
         ],
     ),
-    (
-        "Reference",
-        &[
-            ("config docs", "Print all config keys"),
-            ("completions", "Print shell completions"),
-            ("man", "Write man pages"),
-            ("tools", "List the supported Kafka script names"),
-        ],
-    ),
+    ("Reference", &["config docs", "completions", "man", "tools"]),
 ];
 
-/// What the command with these words does.
-pub(super) fn summary(words: &str) -> &'static str {
-    let mut rows = GROUPS.iter().flat_map(|(_, rows)| *rows);
-    rows.find(|(command, _)| *command == words).map_or("", |(_, summary)| summary)
-}
+pub(super) fn overview(tree: &Command) -> String {
+    let tools = tree::tools(tree);
+    let summary = |words: &str| {
+        let (_, tool) = tools.iter().find(|(path, _)| words.split(' ').eq(path.iter().copied()))?;
+        tool.get_about().map(ToString::to_string)
+    };
 
-pub(super) fn text() -> String {
     let mut out = "usage: vltava COMMAND [OPTIONS]\n".to_owned();
-    for (group, commands) in GROUPS {
-        let _ = writeln!(out, "\n{group}:");
-        for (words, summary) in *commands {
-            let _ = writeln!(out, "  {words:30}{summary}");
+    for (heading, commands) in HEADINGS {
+        let _ = writeln!(out, "\n{heading}:");
+        for words in *commands {
+            let _ = writeln!(out, "  {words:30}{}", summary(words).unwrap_or_default());
         }
     }
     out + "\nvltava COMMAND --help describes a command; vltava --version prints the version.\n"
@@ -155,15 +129,20 @@ pub(super) fn text() -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory as _;
+
     use super::*;
 
     #[test]
     fn every_command_is_described_once() {
-        let mut described: Vec<_> =
-            GROUPS.iter().flat_map(|(_, rows)| *rows).map(|row| row.0).collect();
-        let mut all: Vec<_> = crate::cli::commands().map(|command| command.words).collect();
+        let tree = tree::Vltava::command();
+        let visible = tree::tools(&tree).into_iter().filter(|(_, tool)| !tool.is_hide_set());
+        let mut all: Vec<_> = visible.map(|(path, _)| path.join(" ")).collect();
+        let mut described: Vec<_> = HEADINGS.iter().flat_map(|(_, all)| *all).copied().collect();
         described.sort_unstable();
         all.sort_unstable();
         assert_eq!(described, all);
+
+        assert!(overview(&tree).contains(&format!("  {:30}List ACLs\n", "acl list")));
     }
 }

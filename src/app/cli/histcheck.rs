@@ -23,13 +23,10 @@ const LINE_BYTES_MAX: usize = 64 << 20;
 const READ_BYTES: usize = 1 << 20;
 const UNUSABLE: u8 = 2;
 
+/// Check the recorded histories (JSON lines) of one run; see docs/histcheck.md.
 #[derive(Debug, Parser)]
-#[command(
-    name = "vltava-histcheck",
-    about = "Check the recorded histories (JSON lines) of one run; see docs/histcheck.md"
-)]
 #[command(arg = args::json_flag())]
-struct Arguments {
+pub(super) struct Arguments {
     /// Lines shown for each violation.
     #[arg(long, default_value_t = 20)]
     window: usize,
@@ -43,11 +40,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let args: Arguments = match args::parse(words) {
-        Ok(args) => args,
-        Err(code) => return code,
-    };
+pub(super) fn run(args: Arguments) -> ExitCode {
     let done = match &args.metadata_log {
         Some(dir) => super::metadata_trace::events(dir).map(|events| print(&events)),
         None => judge(&args),

@@ -29,8 +29,8 @@ use crate::{
 /// run `plan` on each node, copy all surveys to each controller, run `run` there, start all nodes,
 /// run `verify`, check the configs, and run `confirm`.
 #[derive(Debug, Parser)]
-#[command(name = "vltava recover", disable_help_subcommand = true, arg = args::json_flag())]
-struct Arguments {
+#[command(disable_help_subcommand = true, arg = args::json_flag())]
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -115,19 +115,14 @@ impl Running {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::parse(words).map_or_else(
-        |code| code,
-        |arguments: Arguments| {
-            let done = match &arguments.command {
-                Command::Plan(a) => a.stopped(|fs, config| plan(fs, config, &a.dir)),
-                Command::Run(a) => a.node.stopped(|fs, config| install(fs, config, a)),
-                Command::Verify(a) => verify(a),
-                Command::Confirm(a) => confirm(a),
-            };
-            done.map_or_else(|e| fail(&e), |text| print(&text))
-        },
-    )
+pub(super) fn run(arguments: Arguments) -> ExitCode {
+    let done = match &arguments.command {
+        Command::Plan(a) => a.stopped(|fs, config| plan(fs, config, &a.dir)),
+        Command::Run(a) => a.node.stopped(|fs, config| install(fs, config, a)),
+        Command::Verify(a) => verify(a),
+        Command::Confirm(a) => confirm(a),
+    };
+    done.map_or_else(|e| fail(&e), |text| print(&text))
 }
 
 fn now_ms() -> i64 {

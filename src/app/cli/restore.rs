@@ -19,8 +19,8 @@ use crate::{
 /// `run`. With vltava.remote.storage.read.only=true in the new cluster, the old one can go on.
 /// With --topic and --as, one topic is restored into the running cluster instead.
 #[derive(Debug, Parser)]
-#[command(name = "vltava restore", disable_help_subcommand = true, arg = args::json_flag())]
-struct Arguments {
+#[command(disable_help_subcommand = true, arg = args::json_flag())]
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -213,17 +213,12 @@ fn list(file: &File) -> Result<String, String> {
     with_bucket(&file.load()?, async |tier| restore::list(tier).await)
 }
 
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::parse(words).map_or_else(
-        |code| code,
-        |arguments: Arguments| {
-            let done = match &arguments.command {
-                Command::List(file) => list(file),
-                Command::Plan(a) => plan(a, false),
-                Command::Verify(a) => plan(a, true),
-                Command::Run(a) => restore(a),
-            };
-            done.map_or_else(|e| fail(&e), |text| print(&text))
-        },
-    )
+pub(super) fn run(arguments: Arguments) -> ExitCode {
+    let done = match &arguments.command {
+        Command::List(file) => list(file),
+        Command::Plan(a) => plan(a, false),
+        Command::Verify(a) => plan(a, true),
+        Command::Run(a) => restore(a),
+    };
+    done.map_or_else(|e| fail(&e), |text| print(&text))
 }

@@ -33,8 +33,8 @@ use crate::{
 /// Check logs for corruption now, repair them from other replicas, and compare the replicas. Exits
 /// with 0 only if everything was checked and is intact.
 #[derive(Debug, Parser)]
-#[command(name = "vltava scrub", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub(super) struct Arguments {
     /// The configuration file of a stopped node. Its indexes are rebuilt now; corrupt records are
     /// repaired after its next start.
     #[arg(
@@ -57,11 +57,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let a: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(a: Arguments) -> ExitCode {
     match &a.file {
         Some(file) => scrub_node(file, &a.scope).map_or_else(|e| fail(&e), |report| report.print()),
         None => scrub::run(

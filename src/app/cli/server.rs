@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::{container, container_node, fail, kubernetes, manual, print, start_check, version};
+use super::{container, container_node, fail, kubernetes, start_check};
 use crate::{
     base::ports::Fs as _,
     config::ServerConfig,
@@ -19,12 +19,11 @@ use crate::{
     os::{OsFs, process},
     telemetry,
     tools::server_file,
+    version::VERSION,
 };
 
 /// A locked or unwritable directory, or a port in use, ends a daemon in this time.
 const EARLY_EXIT_WITHIN: Duration = Duration::from_secs(1);
-const USAGE: &str =
-    "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*";
 
 /// Told to the process that becomes the daemon; not for people.
 pub(super) const DETACHED: &str = "--detached";
@@ -32,91 +31,36 @@ pub(super) const DETACHED: &str = "--detached";
 pub(super) const PARENT: &str = "--parent=";
 
 /// Start a node from a server.properties.
-#[derive(Debug, clap::Parser)]
-#[command(name = "vltava server start")]
-struct Definition {
-    /// Run in the background, with logs in LOG_DIR. It must come first; Kafka spells it -daemon.
+#[derive(Debug, PartialEq, Eq, clap::Parser)]
+#[command(version = VERSION, args_override_self = true)]
+pub(super) struct Arguments {
+    /// Run in the background, with logs in LOG_DIR. Kafka spells it -daemon.
     #[arg(long)]
     daemon: bool,
     /// The node's configuration file.
-    file: PathBuf,
+    pub(super) file: PathBuf,
     /// Override a property of the file. Can be repeated.
     #[arg(long = "override", value_name = "KEY=VALUE")]
-    overrides: Vec<String>,
+    pairs: Vec<String>,
     /// A JAAS file; the same as vltava.jaas.file.
     #[arg(long, value_name = "FILE")]
-    jaas: Option<PathBuf>,
-    /// Print the version.
-    #[arg(long)]
-    version: bool,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Arguments {
-    daemon: bool,
+    jaas: Option<String>,
+    #[arg(long, hide = true)]
     detached: bool,
+    #[arg(long, hide = true)]
     parent: Option<u32>,
-    pub(super) file: PathBuf,
-    pub(super) overrides: Vec<String>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Ask {
-    Start(Arguments),
-    Help,
-    Version,
-}
-
-/// Reads the arguments.
-///
-/// # Errors
-/// What is wrong with them, with the usage.
-pub(super) fn parse(words: &[String]) -> Result<Ask, String> {
-    let mut out = Arguments::default();
-    let mut words = words.iter().map(String::as_str).peekable();
-    while let Some(flag) = words.next_if(|w| ["-daemon", "--daemon", DETACHED].contains(w)) {
-        out.daemon |= flag != DETACHED;
-        out.detached |= flag == DETACHED;
+impl Arguments {
+    /// What `--override` and `--jaas` set, as `key=value`.
+    pub(super) fn overrides(&self) -> Vec<String> {
+        let jaas = self.jaas.iter().map(|file| format!("vltava.jaas.file={file}"));
+        self.pairs.iter().cloned().chain(jaas).collect()
     }
-    let mut file = None;
-    while let Some(word) = words.next() {
-        match word {
-            "--help" | "-h" => return Ok(Ask::Help),
-            "--version" => return Ok(Ask::Version),
-            "--override" | "-override" => {
-                let pair =
-                    words.next().ok_or_else(|| format!("{word} requires key=value\n{USAGE}"))?;
-                out.overrides.push(pair.to_owned());
-            }
-            "--jaas" => {
-                let file =
-                    words.next().ok_or_else(|| format!("{word} requires a file\n{USAGE}"))?;
-                out.overrides.push(format!("vltava.jaas.file={file}"));
-            }
-            _ if word.starts_with("--override=") => {
-                out.overrides.extend(word.strip_prefix("--override=").map(str::to_owned));
-            }
-            _ if let Some(id) = word.strip_prefix(PARENT) => {
-                let id = id.parse().map_err(|e| format!("{word}: not a process id: {e}"))?;
-                out.parent = Some(id);
-            }
-            _ if word.starts_with('-') => return Err(format!("unknown option {word}\n{USAGE}")),
-            _ if file.is_none() => file = Some(PathBuf::from(word)),
-            _ => return Err(format!("Found non argument parameters: {word}\n{USAGE}")),
-        }
-    }
-    out.file = file.ok_or(USAGE)?;
-    Ok(Ask::Start(out))
 }
 
 /// Runs the tool; returns when the node has stopped.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let args = match parse(words) {
-        Ok(Ask::Start(args)) => args,
-        Ok(Ask::Help) => return manual::help_of::<Definition>(),
-        Ok(Ask::Version) => return print(&version()),
-        Err(e) => return fail(&e),
-    };
+pub(super) fn run(args: Arguments) -> ExitCode {
     if let Some(Err(e)) = args.parent.map(process::die_with_parent) {
         return fail(&format!("cannot tie the node to its parent process: {e}"));
     }
@@ -178,10 +122,9 @@ fn with_causes(error: &dyn Error) -> String {
 
 /// The configuration, if this node may start with it.
 fn check(args: &Arguments) -> Result<(ServerConfig, Vec<String>), String> {
-    let (config, warnings) =
-        server_file::load_with(&args.file, args.overrides.clone(), |sources| {
-            kubernetes::with_retries(sources, ServerConfig::load)
-        })?;
+    let (config, warnings) = server_file::load_with(&args.file, args.overrides(), |sources| {
+        kubernetes::with_retries(sources, ServerConfig::load)
+    })?;
     start_check::check_files(&config)?;
     start_check::check_directories(&config, &args.file)?;
     Ok((config, warnings))
@@ -202,7 +145,7 @@ fn daemon(args: &Arguments, config: &ServerConfig) -> io::Result<()> {
     })?;
     let mut command = Command::new(exe);
     command.args(["server", "start", DETACHED]).arg(&args.file);
-    for pair in &args.overrides {
+    for pair in &args.overrides() {
         command.args(["--override", pair]);
     }
     if config.logging.file.is_none() {
@@ -227,23 +170,24 @@ fn daemon(args: &Arguments, config: &ServerConfig) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tools::args::parse_quietly;
 
-    fn parsed(text: &str) -> Result<Ask, String> {
-        parse(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+    fn parsed(text: &str) -> Option<Arguments> {
+        parse_quietly(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
     }
 
     #[test]
     fn arguments_are_kafkas() {
-        let Ok(Ask::Start(args)) = parsed("-daemon f --override a=b --override=c=d --jaas j")
-        else {
-            panic!("it is a start");
-        };
+        let args =
+            parsed("-daemon f --override a=b --override=c=d -override e=f --jaas j").unwrap();
+        assert_eq!(args.overrides(), ["a=b", "c=d", "e=f", "vltava.jaas.file=j"]);
         assert_eq!((args.daemon, args.detached, args.file), (true, false, "f".into()));
-        assert_eq!(args.overrides, ["a=b", "c=d", "vltava.jaas.file=j"]);
-        assert_eq!(parsed("--version"), Ok(Ask::Version));
-        assert_eq!(parsed("f --help"), Ok(Ask::Help));
+
+        let child = parsed(&format!("{DETACHED} {PARENT}7 f")).unwrap();
+        assert_eq!((child.daemon, child.detached, child.parent), (false, true, Some(7)));
+
         for wrong in ["", "-daemon", "f --override", "f --jaas", "f g", "f --frobnicate"] {
-            assert!(parsed(wrong).unwrap_err().contains("USAGE"), "{wrong}");
+            assert_eq!(parsed(wrong), None, "{wrong}");
         }
     }
 }

@@ -3,52 +3,23 @@
 
 use std::{path::Path, process::ExitCode};
 
-use super::{fail, manual, print, server};
+use super::{fail, print, server};
 use crate::{
     os::process::{self, Process, Signal},
-    tools::server_file,
+    tools::{args::parse_quietly, server_file},
 };
-
-const USAGE: &str = "USAGE: kafka-server-stop.sh [--node-id=ID] [--process-role=ROLES]";
 
 /// Stop this user's nodes on this machine, or as root all nodes. The variable SIGNAL selects TERM
 /// (the default), INT, KILL or HUP.
-#[derive(Debug, clap::Parser)]
-#[command(name = "vltava server stop")]
-struct Definition {
+#[derive(Debug, Default, PartialEq, Eq, clap::Parser)]
+#[command(args_override_self = true)]
+pub(super) struct Arguments {
     /// Only the node with this id.
     #[arg(long, value_name = "ID")]
     node_id: Option<i32>,
     /// Only the nodes with exactly these roles, such as broker,controller.
     #[arg(long, value_name = "ROLES")]
     process_role: Option<String>,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Arguments {
-    node_id: Option<i32>,
-    roles: Option<Vec<String>>,
-}
-
-fn parse(words: &[String]) -> Result<Arguments, String> {
-    let mut out = Arguments::default();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let (flag, value) = match word.split_once('=') {
-            Some((flag, value)) => (flag, Some(value)),
-            None => (word.as_str(), words.next().map(String::as_str)),
-        };
-        let value = value.ok_or(USAGE)?;
-        match flag {
-            "--node-id" => {
-                let id = value.parse();
-                out.node_id = Some(id.map_err(|_| format!("{word}: not a number\n{USAGE}"))?);
-            }
-            "--process-role" => out.roles = Some(sorted(value)),
-            _ => return Err(format!("unknown option {word}\n{USAGE}")),
-        }
-    }
-    Ok(out)
 }
 
 fn sorted(roles: &str) -> Vec<String> {
@@ -58,15 +29,8 @@ fn sorted(roles: &str) -> Vec<String> {
 }
 
 /// Runs the tool; 1 if there is no such server.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    if words.iter().any(|w| w == "--help" || w == "-h") {
-        return manual::help_of::<Definition>();
-    }
-    let args = match parse(words) {
-        Ok(args) => args,
-        Err(e) => return fail(&e),
-    };
-    if args.node_id.is_some() && args.roles.is_some() {
+pub(super) fn run(args: Arguments) -> ExitCode {
+    if args.node_id.is_some() && args.process_role.is_some() {
         _ = print(
             "When both node-id and process-role are provided, the value for node-id will take \
              precedence\n",
@@ -128,15 +92,15 @@ fn chosen(p: &Process, args: &Arguments) -> bool {
     if *args == Arguments::default() {
         return true;
     }
-    let Ok(server::Ask::Start(started)) = server::parse(words) else { return false };
+    let Some(started) = parse_quietly::<server::Arguments>(words) else { return false };
     let file = p.directory.join(&started.file);
-    let Ok((config, _)) = server_file::load(&file, started.overrides) else { return false };
+    let Ok((config, _)) = server_file::load(&file, started.overrides()) else { return false };
     if let Some(id) = args.node_id {
         return config.node_id.0 == id;
     }
     let roles = [("broker", config.roles.broker), ("controller", config.roles.controller)];
     let roles: Vec<_> = roles.iter().filter(|(_, has)| *has).map(|(r, _)| *r).collect();
-    args.roles.as_deref().is_some_and(|wanted| wanted == roles)
+    args.process_role.as_deref().is_some_and(|wanted| sorted(wanted) == roles)
 }
 
 #[cfg(test)]
@@ -172,13 +136,14 @@ mod tests {
         let by_id = |id| Arguments { node_id: Some(id), ..Arguments::default() };
         assert!(chosen(&both, &by_id(1)) && !chosen(&both, &by_id(2)));
         assert!(chosen(&broker, &by_id(2)));
+        let parse = parse_quietly::<Arguments>;
         let args = parse(&["--process-role=controller,broker".to_owned()]).unwrap();
         assert!(chosen(&both, &args) && !chosen(&broker, &args));
         let args = parse(&["--node-id".to_owned(), "5".to_owned()]).unwrap();
         let over = "vltava server start config/kraft/broker.properties --override node.id=5";
         assert!(chosen(&running(over), &args));
-        assert!(parse(&["--node-id=x".to_owned()]).is_err());
-        assert!(parse(&["--frob=1".to_owned()]).is_err());
+        assert!(parse(&["--node-id=x".to_owned()]).is_none());
+        assert!(parse(&["--frob=1".to_owned()]).is_none());
     }
 
     #[test]

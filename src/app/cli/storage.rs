@@ -30,8 +30,8 @@ use crate::{
 
 /// The Kafka storage tool.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-storage", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -117,11 +117,7 @@ struct FeatureDependencies {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     match arguments.command {
         Command::RandomUuid => {
             let uuid = OsEntropy.uuid().to_string();

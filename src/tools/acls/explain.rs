@@ -31,8 +31,8 @@ const OPEN_WITHOUT_RULES: &str = "allow.everyone.if.no.acl.found";
 /// Check whether a principal may perform an operation, and show the deciding ACL. Exits with 0 if
 /// allowed, 1 if denied.
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl explain", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The principal, such as User:alice.
     principal: Principal,
     /// The operation, such as Read or DescribeConfigs.
@@ -55,11 +55,7 @@ struct Arguments {
 type Wish = (Operation, ResourceKind, String);
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let wish = match wish(&arguments.operation, &arguments.resource) {
         Ok(wish) => wish,
         Err(why) => return fail(&why),

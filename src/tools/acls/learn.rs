@@ -27,8 +27,8 @@ const LOG_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Read a node's log and print the minimal ACLs that allow the logged requests.
 /// kafka.authorizer.logger logs denied requests at INFO and allowed requests at DEBUG.
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl learn", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The log file. Default: standard input.
     file: Option<PathBuf>,
     /// The bootstrap servers to use in the printed commands.
@@ -40,11 +40,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let a: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(a: Arguments) -> ExitCode {
     let mut seen = Seen::default();
     let read = match &a.file {
         Some(path) => args::read_lossy(path, LOG_BYTES_MAX)

@@ -3,8 +3,8 @@
 //! * [`rules`]: what rules look like. [`wanted`]: which ones the options name.
 //! * [`explain`] and [`learn`] belong to `vltava acl`, which Kafka does not have.
 
-pub(super) mod explain;
-pub(super) mod learn;
+pub mod explain;
+pub mod learn;
 mod wanted;
 
 use std::{collections::BTreeSet, fmt::Write as _, io, process::ExitCode};
@@ -25,8 +25,8 @@ use rules::{Entry, Resource, Rules};
 
 /// This tool helps to manage ACLs.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-acls", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     nodes: Nodes,
     /// Add ACLs.
@@ -122,11 +122,7 @@ impl From<NoPrincipal> for Failure {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let mut out = String::new();
     let done = carry_out(&arguments, &mut out);
     _ = print(&out);

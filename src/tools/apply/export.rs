@@ -34,8 +34,8 @@ const OURS: &str = "vltava/v1";
 
 /// Write topics, users, ACLs, quotas, cluster configs and schemas as YAML for `vltava apply`.
 #[derive(Debug, Parser)]
-#[command(name = "vltava export", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     #[command(flatten)]
     target: Target,
     /// A new or empty directory for the files [default: standard output].
@@ -47,8 +47,8 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    args::run(words, export)
+pub fn run(a: &Arguments) -> ExitCode {
+    output::finish(export(a))
 }
 
 fn export(a: &Arguments) -> Result<String, String> {

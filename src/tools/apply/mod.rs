@@ -18,7 +18,7 @@
 
 pub mod dev;
 mod execute;
-pub(crate) mod export;
+pub mod export;
 mod files;
 mod kinds;
 mod manifest;
@@ -66,8 +66,8 @@ const UNCHANGED: &str = "Nothing was changed.";
 
 /// Make topics, users, ACLs, quotas, cluster configs and schemas match YAML files.
 #[derive(Debug, Parser)]
-#[command(name = "vltava apply", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -128,11 +128,7 @@ impl Target {
 }
 
 /// Runs `vltava apply`.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let Arguments { mut options, target } = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(Arguments { mut options, target }: Arguments) -> ExitCode {
     let done = target.open().and_then(|(admin, remote)| {
         apply(&mut options, admin, remote.as_ref(), &|text| {
             if !output::is_json() {

@@ -24,10 +24,9 @@ const CONFIGS: [&str; 6] = [
     "consumer.config",
     "consumer-config",
 ];
-const SCHEMAS: &str = "vltava schemas";
+const SCHEMAS: &str = "schemas";
 /// Their cluster is not the usual one, or they do not connect to it.
-const WITHOUT_DEFAULT: [&str; 5] =
-    ["vltava profile", "vltava takeover", "vltava recover", "vltava restore", "vltava acl learn"];
+const WITHOUT_DEFAULT: [&str; 5] = ["profile", "takeover", "recover", "restore", "learn"];
 /// Any other command says which cluster it was given.
 const READ_ONLY: [&str; 5] = ["--list", "--describe", "list", "describe", "status"];
 
@@ -40,8 +39,8 @@ pub(super) fn has_anywhere(command: &Command, long: &str) -> bool {
         || command.get_subcommands().any(|inner| has_anywhere(inner, long))
 }
 
-/// Adds the options.
-pub(super) fn extend(mut command: Command) -> Command {
+/// Adds `--profile`, `-b` and `--output` to a tool that can use them.
+pub fn extend(mut command: Command) -> Command {
     if command.get_name() == SCHEMAS
         || (has_anywhere(&command, SERVER) && !WITHOUT_DEFAULT.contains(&command.get_name()))
     {
@@ -108,13 +107,12 @@ impl Line<'_> {
         let tool = self.levels[0].0.get_name();
         let (named, config) = (
             self.value(&["profile"]),
-            self.value(&CONFIGS)
-                .or_else(|| self.value(&["config"]).filter(|_| tool == "kafka-cluster")),
+            self.value(&CONFIGS).or_else(|| self.value(&["config"]).filter(|_| tool == "cluster")),
         );
         let has_server = self.value(&[SERVER, "bootstrap-controller", "url"]).is_some()
             || self.words.iter().any(|word| word.contains("bootstrap.servers="));
-        let is_local = ["vltava doctor", "vltava scrub"].contains(&tool)
-            && self.given(Arg::is_positional).is_some();
+        let is_local =
+            ["doctor", "scrub"].contains(&tool) && self.given(Arg::is_positional).is_some();
         let is_of_file = config
             .as_ref()
             .is_some_and(|file| tool == SCHEMAS || profile::names_a_cluster(Path::new(file)));
@@ -146,7 +144,7 @@ impl Line<'_> {
                 }
                 // Another user's file must not turn off the schemas of `vltava produce`.
                 if registry.is_some()
-                    && ["vltava produce", "vltava consume"].contains(&tool)
+                    && ["produce", "consume"].contains(&tool)
                     && self.value(&["registry-url"]).is_none()
                     && config.as_ref().is_some_and(|own| !profile::names_a_registry(own.as_ref()))
                 {
@@ -187,7 +185,7 @@ impl Line<'_> {
             .map(String::as_str)
             .filter(|word| word.starts_with("--"))
             .chain(action)
-            .chain(tool.rsplit(' ').next())
+            .chain([tool])
             .any(|word| READ_ONLY.contains(&word));
         if self.add(long, Some(&address)) && !only_reads {
             let source = name.map_or_else(

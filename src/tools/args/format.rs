@@ -1,9 +1,11 @@
-//! `--json` and `--output json`. A command declares the first, and gets the second from it.
+//! `--json`, the short form of `--output json`. A command declares the flag, and gets the option from
+//! it. The option is rewritten to the flag before clap parses, so the two cannot differ. The flag is
+//! the base because `--output` names a directory in `storage init` and `takeover plan`.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::defaults::has_anywhere;
-use crate::output::{self, JsonOption};
+use super::{defaults::has_anywhere, levels};
+use crate::output;
 
 pub(super) const OUTPUT_ID: &str = "output format";
 
@@ -18,7 +20,6 @@ pub(super) fn extend(command: Command) -> Command {
     if !has_anywhere(&command, "json") {
         return command;
     }
-    // In `storage init` and `takeover plan` it names a directory.
     if has_anywhere(&command, "output") {
         return command.mut_subcommands(extend);
     }
@@ -29,18 +30,13 @@ pub(super) fn extend(command: Command) -> Command {
             .value_name("FORMAT")
             .value_parser(["text", "json"])
             .global(true)
-            .help("With json, standard output has only JSON, and errors go to standard error"),
+            .help("With json, or --json for short, standard output has only JSON"),
     )
 }
 
 /// Sets the format of this process's output.
 pub(super) fn select(matches: &ArgMatches) {
-    let levels = || std::iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
-    let format = levels().find_map(|level| level.try_get_one::<String>(OUTPUT_ID).ok()?);
-
-    if format.is_some_and(|format| format == "json") {
-        output::select_json(JsonOption::Output);
-    } else if levels().any(|level| matches!(level.try_get_one("json"), Ok(Some(true)))) {
-        output::select_json(JsonOption::Flag);
+    if levels(matches).any(|level| matches!(level.try_get_one("json"), Ok(Some(true)))) {
+        output::select_json();
     }
 }

@@ -1,21 +1,27 @@
 //! Rewrites the spellings that Kafka's parsers (jopt-simple, argparse4j) accept into clap's.
+//! clap has no setting for a long option with one dash, or for a value that a flag ignores.
 //!
 //! clap has no setting for all of them, and scripts for Kafka's tools depend on them.
 
 use clap::{Arg, ArgAction, Command};
 
+use crate::{
+    data::{e2e_latency, serdes},
+    leader_election,
+};
+
 /// The tools that Kafka builds on argparse4j. It accepts unambiguous prefixes of options and
 /// subcommands, and the last of a repeated option applies.
 const ARGPARSE4J: [&str; 9] = [
     "connect-internal-topics",
-    "kafka-cluster",
-    "kafka-features",
-    "kafka-metadata-quorum",
-    "kafka-producer-perf-test",
-    "kafka-storage",
-    "kafka-transactions",
-    "kafka-verifiable-consumer",
-    "kafka-verifiable-producer",
+    "cluster",
+    "features",
+    "metadata-quorum",
+    "producer-perf-test",
+    "storage",
+    "transactions",
+    "verifiable-consumer",
+    "verifiable-producer",
 ];
 
 /// Applies the rules for abbreviations and repetitions. A flag may be repeated in every tool.
@@ -26,6 +32,21 @@ pub(super) fn lenient(command: Command) -> Command {
     command.mut_args(|arg| {
         let id = arg.get_id().clone();
         if matches!(arg.get_action(), ArgAction::SetTrue) { arg.overrides_with(id) } else { arg }
+    })
+}
+
+/// Rewrites the forms that only some tools have.
+pub(super) fn rewrite_for_tool(tool: &Command, words: &[String]) -> Result<Vec<String>, String> {
+    Ok(match tool.get_name() {
+        "e2e-latency" => e2e_latency::named(words)?,
+        "leader-election" => leader_election::renamed(words),
+        "avro-console-producer" => serdes::producer_words("AvroMessageReader", words),
+        "protobuf-console-producer" => serdes::producer_words("ProtobufMessageReader", words),
+        "json-schema-console-producer" => serdes::producer_words("JsonSchemaMessageReader", words),
+        "avro-console-consumer" | "protobuf-console-consumer" | "json-schema-console-consumer" => {
+            serdes::consumer_words(words)
+        }
+        _ => words.to_vec(),
     })
 }
 
@@ -88,8 +109,7 @@ pub(super) fn awaits_value(command: &Command, word: &str) -> bool {
 
 /// jopt-simple sets a flag whatever follows its `=`.
 fn ignores_flag_values(command: &Command) -> bool {
-    let name = command.get_name();
-    name.starts_with("kafka-") && !ARGPARSE4J.contains(&name)
+    super::is_kafkas(command) && !ARGPARSE4J.contains(&command.get_name())
 }
 
 /// The long option that `word` spells, its name as written, and the value after `=`.
@@ -160,7 +180,10 @@ mod tests {
     }
 
     fn parse(name: &'static str, line: &str) -> Option<Tool> {
-        let command = lenient(Tool::command().name(name));
+        let command = lenient(match name.strip_prefix("kafka-") {
+            Some(tool) => Tool::command().name(tool).alias(name),
+            None => Tool::command().name(name),
+        });
         let words = rewrite(&command, line.split(' ').map(str::to_owned).collect()).words;
         let matches = command.try_get_matches_from([name.to_owned()].into_iter().chain(words));
         Tool::from_arg_matches(&matches.ok()?).ok()
@@ -192,7 +215,7 @@ mod tests {
             ("kafka-topics", "--topic a --topic b"),
             ("kafka-console-consumer", "-top t"),
             ("kafka-storage", "--list=false"),
-            ("vltava mirror", "--list=false"),
+            ("mirror", "--list=false"),
         ] {
             assert_eq!(parse(tool, line), None, "{line}");
         }

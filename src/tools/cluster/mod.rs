@@ -1,7 +1,7 @@
 //! `kafka-cluster`: the cluster's id, the removal of nodes that are gone for good, the endpoints of
 //! its nodes and what they serve (`ClusterTool`).
 
-pub(super) mod versions;
+pub mod versions;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
-    args,
-    output::{note, print},
+    output::{finish, note, print},
     table,
 };
 use crate::{
@@ -27,8 +26,8 @@ use crate::{
 
 /// The Kafka cluster tool.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-cluster", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -123,8 +122,8 @@ struct ApiVersions {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(&a.command).map_err(|e| e.with_class()))
+pub fn run(a: &Arguments) -> ExitCode {
+    finish(carry_out(&a.command).map_err(|e| e.with_class()))
 }
 
 fn carry_out(command: &Command) -> Result<String, AdminError> {

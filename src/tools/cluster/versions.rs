@@ -102,8 +102,8 @@ const CONTROLLERS_API: (i16, &str, i16, i16) = (82, "UpdateRaftVoter", 0, 0);
 
 /// This tool helps to retrieve broker version information.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-broker-api-versions", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     /// The server to connect to.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -116,8 +116,8 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(a).map_err(|e| e.to_string()))
+pub fn run(a: &Arguments) -> ExitCode {
+    output::finish(carry_out(a).map_err(|e| e.to_string()))
 }
 
 fn carry_out(arguments: &Arguments) -> Result<String, AdminError> {

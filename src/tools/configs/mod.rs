@@ -18,7 +18,6 @@ use clap::Parser;
 
 use super::{
     admin::{self, AdminError},
-    args,
     output::{fail, print},
 };
 use crate::bootstrap::Nodes;
@@ -27,8 +26,8 @@ use entity::{Names, Subject};
 /// This tool helps to manipulate and describe entity config for a topic, client, user, broker, ip,
 /// client-metrics or group.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-configs", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     nodes: Nodes,
     /// Alter the configuration for the entity.
@@ -102,12 +101,8 @@ struct Arguments {
     json: bool,
 }
 
-/// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+/// Runs the tool. As in Kafka, an error repeats the `words` of the command line.
+pub fn run(arguments: Arguments, words: &[String]) -> ExitCode {
     match carry_out(&arguments) {
         Ok(text) => {
             _ = print(&text);

@@ -46,9 +46,9 @@ const JOINS: [&str; 2] =
 /// instances first, and delete their local state afterwards (`KafkaStreams#cleanUp`). Try it with
 /// --dry-run first.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-streams-application-reset", infer_long_args = true)]
+#[command(infer_long_args = true)]
 #[command(arg = args::json_flag())]
-struct Arguments {
+pub struct Arguments {
     /// The application's application.id.
     #[arg(long, value_name = "ID")]
     application_id: String,
@@ -100,11 +100,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match carry_out(&arguments) {
         Ok(true) => exit_code(),
         Ok(false) => ExitCode::FAILURE,

@@ -3,7 +3,7 @@
 //!
 //! * [`list`], [`describe`], [`delete`], [`reset`]: what it does.
 
-pub(super) mod application;
+pub mod application;
 pub(super) mod delete;
 mod describe;
 mod list;
@@ -17,7 +17,6 @@ use serde_json::json;
 
 use super::{
     admin::{self, AdminError},
-    args,
     new_offsets::reset::ResetOptions,
     output::{self, error, exit_code, fail, note, print},
 };
@@ -28,8 +27,8 @@ use crate::{
 
 /// This tool helps to list, describe, delete and manage the offsets of consumer groups.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-consumer-groups", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// The consumer group id. May be repeated.
@@ -89,11 +88,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
         Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
@@ -257,7 +252,7 @@ mod tests {
             ("--reset-offsets --group g --topic t --to-latest --to-earliest", "can't be used with"),
             ("--reset-offsets --group g --to-latest", "One of the reset scopes"),
         ];
-        args::judge(check, "--bootstrap-server h:1", &good, &bad);
+        crate::args::judge(check, "--bootstrap-server h:1", &good, &bad);
     }
 
     #[test]

@@ -32,8 +32,8 @@ use crate::{
 
 /// This tool helps to read data from Kafka topics and outputs it to standard output.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-console-consumer", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -156,11 +156,7 @@ enum Source {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match prepare(arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?))) {
         Ok(((plan, formatter, properties), runtime)) => {
             runtime.block_on(consume(&plan, &formatter, &properties))

@@ -19,7 +19,6 @@ use super::{
     serdes::{Encoder, format_of},
 };
 use crate::{
-    args,
     client::{
         ClientError,
         producer::{Delivery, Outgoing, Producer},
@@ -30,8 +29,7 @@ use crate::{
 
 /// This tool helps to read data from standard input and publish it to Kafka.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-console-producer")]
-struct Arguments {
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -107,11 +105,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let (topic, sync) = (arguments.topic.clone(), arguments.sync);
     let prepared = prepare(arguments).and_then(|(reader, producer)| {
         Ok((reader, producer, runtime().map_err(|e| e.to_string())?))

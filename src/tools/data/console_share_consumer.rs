@@ -21,8 +21,8 @@ use crate::{
 
 /// This tool helps to read data from Kafka topics using share groups and outputs it to standard output.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-console-share-consumer", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -78,11 +78,7 @@ struct Plan {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match prepare(arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?))) {
         Ok(((plan, formatter, properties), runtime)) => {
             runtime.block_on(consume(&plan, &formatter, &properties))

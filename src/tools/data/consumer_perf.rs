@@ -30,8 +30,8 @@ const HEADER: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.s
 
 /// This tool is used to verify the consumer performance.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-consumer-perf-test", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -131,11 +131,7 @@ impl Run {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let mut arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(mut arguments: Arguments) -> ExitCode {
     let prepared =
         prepare(&mut arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?)));
     match prepared {

@@ -30,8 +30,8 @@ const TOPIC_MAX: Duration = Duration::from_secs(10);
 
 /// This tool measures end-to-end latency in Kafka by sending messages and timing their reception.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-e2e-latency", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -66,15 +66,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let words = match named(words) {
-        Ok(words) => words,
-        Err(e) => return fail(&e),
-    };
-    let arguments: Arguments = match args::parse(&words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let properties = properties::of_client(arguments.command_config.as_deref(), &[]);
     let prepared = properties.and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?)));
     match prepared
@@ -86,7 +78,7 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
 }
 
 /// The arguments by name, where they are given as before Kafka 4.2: in their order.
-fn named(words: &[String]) -> Result<Vec<String>, String> {
+pub(crate) fn named(words: &[String]) -> Result<Vec<String>, String> {
     const NAMES: [&str; 6] = [
         "--bootstrap-server",
         "--topic",

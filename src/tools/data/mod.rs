@@ -6,13 +6,13 @@
 //! * `idle`: what a console consumer does while no records come.
 //! * `events`: the lines of the verifiable tools.
 
-pub(super) mod console_consumer;
-pub(super) mod console_producer;
-pub(super) mod console_share_consumer;
-pub(super) mod consumer_perf;
+pub mod console_consumer;
+pub mod console_producer;
+pub mod console_share_consumer;
+pub mod consumer_perf;
 mod dates;
 mod deserializer;
-pub(super) mod e2e_latency;
+pub mod e2e_latency;
 mod events;
 mod formatter;
 mod idle;
@@ -21,13 +21,13 @@ mod lines;
 mod metrics;
 mod payload;
 pub(crate) mod process;
-pub(super) mod producer_perf;
+pub mod producer_perf;
 mod producer_stats;
 mod properties;
 pub(crate) mod screen;
 mod separator;
 pub(crate) mod serdes;
-pub(super) mod share_consumer_perf;
+pub mod share_consumer_perf;
 mod throttle;
-pub(super) mod verifiable_consumer;
-pub(super) mod verifiable_producer;
+pub mod verifiable_consumer;
+pub mod verifiable_producer;

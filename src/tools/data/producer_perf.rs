@@ -34,8 +34,8 @@ use crate::{
 /// Transactions are used if a transactional id is given, by --transactional-id or as a property, or
 /// --transaction-duration-ms.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-producer-perf-test", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to. Overrides the bootstrap.servers property.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: Option<String>,
@@ -135,11 +135,7 @@ struct Plan {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match prepare(arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?))) {
         Ok(((plan, payloads, properties), runtime)) => {
             runtime.block_on(measure(plan, payloads, &properties))

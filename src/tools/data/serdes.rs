@@ -6,7 +6,6 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, btree_map::Entry},
     path::Path,
-    process::ExitCode,
 };
 
 use vltava_registry::{Error, document::Document, subject::escape};
@@ -15,7 +14,7 @@ use vltava_schema::{
     frame::{self, Part, SchemaId},
 };
 
-use super::{console_consumer, console_producer, properties::Properties};
+use super::properties::Properties;
 use crate::{
     config::registry::Strategy,
     record::Record,
@@ -48,14 +47,14 @@ fn rewritten(option: &str, class: &str, property: &str, words: &[String]) -> Vec
     (!is_given).then(|| format!("{option}={class}")).into_iter().chain(renamed).collect()
 }
 
-pub(crate) fn run_producer(class: &str, words: &[String]) -> ExitCode {
-    console_producer::run(&rewritten("--line-reader", class, "--reader-property", words))
+/// The words for the console producer, with the reader `class`.
+pub(crate) fn producer_words(class: &str, words: &[String]) -> Vec<String> {
+    rewritten("--line-reader", class, "--reader-property", words)
 }
 
-/// One formatter reads all three formats.
-pub(crate) fn run_consumer(words: &[String]) -> ExitCode {
-    let class = "AvroMessageFormatter";
-    console_consumer::run(&rewritten("--formatter", class, "--formatter-property", words))
+/// The words for the console consumer. One formatter reads all three formats.
+pub(crate) fn consumer_words(words: &[String]) -> Vec<String> {
+    rewritten("--formatter", "AvroMessageFormatter", "--formatter-property", words)
 }
 
 fn is(properties: &Properties, keys: &[&str], default: bool) -> bool {

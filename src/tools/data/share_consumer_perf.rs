@@ -33,8 +33,8 @@ const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.se
 
 /// This tool is used to verify the share consumer performance.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-share-consumer-perf-test", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -59,11 +59,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let mut arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(mut arguments: Arguments) -> ExitCode {
     let prepared =
         prepare(&mut arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?)));
     let done = prepared.and_then(|(properties, runtime)| {

@@ -24,8 +24,8 @@ use crate::{
 /// This tool consumes messages from a specific topic and emits consumer events (e.g. group rebalances,
 /// received messages, and offsets committed) as JSON objects to STDOUT.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-verifiable-consumer", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -74,11 +74,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let mut arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(mut arguments: Arguments) -> ExitCode {
     let prepared =
         prepare(&mut arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?)));
     match prepared {

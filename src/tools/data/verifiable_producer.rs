@@ -32,8 +32,8 @@ use crate::{
 /// This tool produces increasing integers to the specified topic and prints JSON metadata to stdout on
 /// each "send" request, making externally visible which messages have been acked and which have not.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-verifiable-producer", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
     bootstrap_server: String,
@@ -94,11 +94,7 @@ struct Summary {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    let mut arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(mut arguments: Arguments) -> ExitCode {
     let prepared =
         prepare(&mut arguments).and_then(|p| Ok((p, runtime().map_err(|e| e.to_string())?)));
     match prepared {

@@ -40,9 +40,9 @@ enum Depth {
 
 /// Diagnose problems of a node and its cluster, and suggest fixes. Exits with 0 if there are none.
 #[derive(Debug, Parser)]
-#[command(name = "vltava doctor", arg = args::json_flag())]
+#[command(arg = args::json_flag())]
 #[group(id = "patient", required = true, multiple = true, args = ["file", "bootstrap_server"])]
-struct Arguments {
+pub struct Arguments {
     /// The configuration file of a node on this machine. Checks its disks, resource limits and all
     /// its listeners.
     file: Option<PathBuf>,
@@ -65,11 +65,7 @@ struct Arguments {
 }
 
 /// Runs the tool. `preflight` gives the problems that the next start of a node would meet.
-pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments, preflight: fn(&ServerConfig) -> Vec<String>) -> ExitCode {
     let (mut findings, mut doors) = (Vec::new(), Vec::new());
     let mut bundle = arguments.bundle.as_ref().map(|_| bundle::Bundle::default());
     if let Some(file) = &arguments.file {

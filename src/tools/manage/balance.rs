@@ -15,8 +15,7 @@ use crate::{
 
 /// Spread replicas, bytes and leaders evenly over racks, brokers and log directories.
 #[derive(Debug, Parser)]
-#[command(name = "vltava balance")]
-struct Arguments {
+pub struct Arguments {
     /// What to do.
     action: Action,
     #[command(flatten)]
@@ -46,8 +45,8 @@ enum Action {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    super::run(words, |a: &Arguments| &a.nodes, balance)
+pub fn run(a: &Arguments) -> ExitCode {
+    super::run(a, &a.nodes, balance)
 }
 
 async fn balance(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {

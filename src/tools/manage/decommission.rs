@@ -25,8 +25,7 @@ const UNLESS_CRASHED: &str = ", unless it crashed or was cut off while it led pa
 /// Remove a node from the cluster: move its replicas away, remove it as a voter, and unregister it.
 /// The node may be running or dead.
 #[derive(Debug, Parser)]
-#[command(name = "vltava decommission")]
-struct Arguments {
+pub struct Arguments {
     /// The id of the broker or controller.
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     node: i32,
@@ -52,8 +51,8 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    super::run(words, |a: &Arguments| &a.nodes, decommission)
+pub fn run(a: &Arguments) -> ExitCode {
+    super::run(a, &a.nodes, decommission)
 }
 
 fn find(status: &ManageResponse, node: i32) -> Option<&NodeRemoval> {

@@ -1,20 +1,18 @@
 //! `vltava balance`, `decommission` and `undelete`. The active controller does the work, so a
 //! command that is interrupted changes nothing about it.
 
-pub(super) mod balance;
-pub(super) mod decommission;
+pub mod balance;
+pub mod decommission;
 pub(super) mod report;
 mod restored;
-pub(super) mod undelete;
+pub mod undelete;
 
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
-use clap::Parser;
 use tokio::time::{Instant, sleep};
 
 use super::{
     admin::{self, Admin, AdminError},
-    args,
     bootstrap::Nodes,
     output::{fail, note},
     progress::Progress,
@@ -28,18 +26,14 @@ const POLL: Duration = Duration::from_millis(500);
 /// A new broker or controller has the sizes of the replicas by then.
 const REPORTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Parses `words`, and runs `work` with a client of the cluster that they name.
-fn run<A: Parser>(
-    words: &[String],
-    nodes: fn(&A) -> &Nodes,
+/// Runs `work` with a client of these `nodes`.
+fn run<A>(
+    arguments: &A,
+    nodes: &Nodes,
     work: impl AsyncFnOnce(&A, Admin) -> Result<ExitCode, AdminError>,
 ) -> ExitCode {
-    let arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-    let client = nodes(&arguments).admin();
-    let done = client.and_then(|client| admin::run(work(&arguments, client.manager())));
+    let client = nodes.admin();
+    let done = client.and_then(|client| admin::run(work(arguments, client.manager())));
     done.unwrap_or_else(|e| fail(&e.to_string()))
 }
 

@@ -26,8 +26,7 @@ const KEPT_WHEN: &str = "Deleted topics are kept for vltava.topic.undelete.ms, w
 /// Restore a deleted topic with its records, configs and group offsets. Without a topic, list those
 /// that can be restored.
 #[derive(Debug, Parser)]
-#[command(name = "vltava undelete")]
-struct Arguments {
+pub struct Arguments {
     /// The name of the deleted topic, or its id if several had that name.
     topic: Option<String>,
     #[command(flatten)]
@@ -47,8 +46,8 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    super::run(words, |a: &Arguments| &a.nodes, undelete)
+pub fn run(a: &Arguments) -> ExitCode {
+    super::run(a, &a.nodes, undelete)
 }
 
 fn list(topics: &[RestorableTopic]) -> String {

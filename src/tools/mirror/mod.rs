@@ -29,7 +29,7 @@ use super::{
         configs::{Kind, own_values},
     },
     args,
-    output::{note, warn},
+    output::{finish, note, warn},
     topics::remove,
 };
 use crate::bootstrap::Servers;
@@ -50,8 +50,8 @@ const SETTLE: Duration = Duration::from_secs(2);
 
 /// Mirror another Kafka cluster into this one, and switch over to it.
 #[derive(Debug, Parser)]
-#[command(name = "vltava mirror", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(subcommand)]
     action: Action,
 }
@@ -132,8 +132,8 @@ struct Delete {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(&a.action).map_err(|e| e.to_string()))
+pub fn run(a: &Arguments) -> ExitCode {
+    finish(carry_out(&a.action).map_err(|e| e.to_string()))
 }
 
 fn carry_out(action: &Action) -> Result<String, AdminError> {

@@ -11,9 +11,8 @@ use serde_json::Value;
 use self::add::NewController;
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
-    args,
     cluster::unregister_controller,
-    output::print,
+    output::{finish, print},
     table::{self, Cell},
 };
 use crate::{
@@ -34,8 +33,8 @@ const STALE_MS: u64 = 2_000;
 
 /// This tool describes kraft metadata quorum status.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-metadata-quorum", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub struct Arguments {
     #[command(flatten)]
     connection: Connection,
     /// Property file containing configs to be passed to the client. For add-controller, use the
@@ -107,8 +106,8 @@ struct RemoveController {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(a).map_err(|e| e.with_class()))
+pub fn run(a: &Arguments) -> ExitCode {
+    finish(carry_out(a).map_err(|e| e.with_class()))
 }
 
 fn carry_out(arguments: &Arguments) -> Result<String, AdminError> {

@@ -29,8 +29,8 @@ use crate::wire::api::partitions::{
 
 /// This tool helps to move topic partitions between replicas.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-reassign-partitions", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     nodes: Nodes,
     /// Verify if the reassignment completed, and if so remove its throttles.
@@ -89,11 +89,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let admin = check(&arguments).map_err(AdminError::Usage).and_then(|()| arguments.nodes.admin());
     let mut admin = match admin {
         Ok(admin) => admin,

@@ -26,7 +26,6 @@ use super::{
 };
 use crate::{
     admin::partitions::{EARLIEST, LATEST},
-    args,
     client::{fetched::Part, now_ms},
     output::note,
 };
@@ -35,8 +34,7 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
 
 /// Prints the committed records of a topic as JSON Lines, oldest first, and stops at its end.
 #[derive(Debug, Parser)]
-#[command(name = "vltava consume")]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The topic to read.
     topic: String,
     /// Only these partitions, as in 0,2.
@@ -114,18 +112,16 @@ fn parse_offset(text: &str) -> Result<i64, &'static str> {
     parse_grouped(text).filter(|offset| *offset >= 0).ok_or("use a whole number from 0")
 }
 
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    match args::parse::<Arguments>(words) {
-        Ok(arguments) => execute(async move || {
-            let result = Box::pin(consume(&arguments)).await;
-            result.inspect_err(|why| mark_incomplete(arguments.format.of_records(), why))
-        }),
-        Err(code) if code == ExitCode::SUCCESS => code,
-        Err(code) => {
-            mark_incomplete(Some(Format::JsonLines), "The options of vltava consume are invalid.");
-            code
-        }
-    }
+pub fn run(arguments: Arguments) -> ExitCode {
+    execute(async move || {
+        let result = Box::pin(consume(&arguments)).await;
+        result.inspect_err(|why| mark_incomplete(arguments.format.of_records(), why))
+    })
+}
+
+/// Prints the error line, so that the reader of a pipe does not take a usage error for an empty topic.
+pub fn report_invalid_options() {
+    mark_incomplete(Some(Format::JsonLines), "The options of vltava consume are invalid.");
 }
 
 async fn consume(arguments: &Arguments) -> Result<ExitCode, String> {

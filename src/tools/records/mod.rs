@@ -6,14 +6,14 @@
 //! * [`consume`] merges the partitions that [`source`] reads; [`printer`] searches and prints.
 //! * [`produce`] sends what [`input`] reads, [`mod@line`] parses and [`encoder`] turns into bytes.
 
-pub(crate) mod consume;
+pub mod consume;
 mod discovery;
 mod encoder;
 mod envelope;
 mod input;
 pub(crate) mod line;
 mod printer;
-pub(crate) mod produce;
+pub mod produce;
 mod source;
 
 use std::{path::PathBuf, process::ExitCode};

@@ -40,8 +40,7 @@ const DEFAULT_BATCH_BYTES: usize = 16 << 10;
 
 /// Writes each line of the input to a topic: a value, or a whole record as vltava consume prints it.
 #[derive(Debug, Parser)]
-#[command(name = "vltava produce")]
-pub(crate) struct Arguments {
+pub struct Arguments {
     /// The topic, which must exist.
     topic: String,
     /// Read this file instead of standard input.
@@ -106,11 +105,8 @@ impl Receipts {
     }
 }
 
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    match args::parse(words) {
-        Ok(arguments) => execute(async move || Box::pin(produce(&arguments)).await),
-        Err(code) => code,
-    }
+pub fn run(arguments: Arguments) -> ExitCode {
+    execute(async move || Box::pin(produce(&arguments)).await)
 }
 
 async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {

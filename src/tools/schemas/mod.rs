@@ -32,8 +32,8 @@ use crate::{
 
 /// Manage the schemas of a schema registry.
 #[derive(Debug, Parser)]
-#[command(name = "vltava schemas", arg = args::json_flag())]
-struct Arguments {
+#[command(arg = args::json_flag())]
+pub struct Arguments {
     /// The registry's URL [default: schema.registry.url, or http://localhost:8081].
     #[arg(long, visible_alias = "registry-url", global = true)]
     url: Option<String>,
@@ -148,11 +148,9 @@ pub(crate) fn read_schema(file: &Path) -> Result<String, Error> {
 }
 
 /// Runs the tool.
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| {
-        let remote = open(a.url.as_deref(), a.command_config.as_deref());
-        remote.and_then(|remote| carry_out(&remote, &a.action)).map_err(|e| e.message)
-    })
+pub fn run(a: &Arguments) -> ExitCode {
+    let remote = open(a.url.as_deref(), a.command_config.as_deref());
+    output::finish(remote.and_then(|remote| carry_out(&remote, &a.action)).map_err(|e| e.message))
 }
 
 fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {

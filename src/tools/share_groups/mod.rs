@@ -12,7 +12,6 @@ use clap::Parser;
 
 use super::{
     admin::{self, Admin, AdminError},
-    args,
     output::{self, error, exit_code, fail, print},
     table::{Table, Width, json},
     when,
@@ -25,8 +24,8 @@ use crate::wire::api::groups::ListedGroup;
 
 /// This tool helps to list, describe, reset and delete share groups.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-share-groups", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// The share group id. May be repeated, except when resetting or deleting offsets.
@@ -109,11 +108,7 @@ struct Arguments {
 const STATES: [&str; 3] = ["Stable", "Dead", "Empty"];
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
         Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
@@ -284,6 +279,6 @@ mod tests {
                 "now is not a datetime",
             ),
         ];
-        args::judge(check, "", &good, &bad);
+        crate::args::judge(check, "", &good, &bad);
     }
 }

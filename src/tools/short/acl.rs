@@ -22,8 +22,8 @@ const EVERYONE: &str = "User:*";
 
 /// List ACLs.
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl list", arg = args::json_flag())]
-struct List {
+#[command(arg = args::json_flag())]
+pub struct List {
     /// Only those for this user or Group:NAME, and for all users.
     #[arg(value_parser = parse_principal)]
     user: Option<String>,
@@ -39,16 +39,14 @@ struct List {
 
 /// Allow or deny access, as in: vltava acl add alice --consumer --topic orders --group billing
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl add")]
-struct Add {
+pub struct Add {
     #[command(flatten)]
     grant: Grant,
 }
 
 /// Remove the ACLs that `vltava acl add` creates with the same arguments.
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl remove")]
-struct Remove {
+pub struct Remove {
     #[command(flatten)]
     grant: Grant,
 }
@@ -136,8 +134,8 @@ impl Grant {
     }
 }
 
-pub(crate) fn list(words: &[String]) -> ExitCode {
-    super::run(words, |List { user, topic, group, connection }| {
+pub fn list(arguments: List) -> ExitCode {
+    super::run(arguments, |List { user, topic, group, connection }| {
         let pattern = rules::pattern("match").map_err(AdminError::Usage)?;
         let filter = |kind: ResourceKind, name| Resource { kind: kind.code(), name, pattern };
         let topic = topic.map(|name| filter(ResourceKind::Topic, name));
@@ -154,8 +152,8 @@ pub(crate) fn list(words: &[String]) -> ExitCode {
     })
 }
 
-pub(crate) fn add(words: &[String]) -> ExitCode {
-    super::run(words, |Add { grant }| {
+pub fn add(arguments: Add) -> ExitCode {
+    super::run(arguments, |Add { grant }| {
         let wanted = grant.rules()?;
         for resource in wanted.keys() {
             let Some(why) = resource.wildcard_warning() else { continue };
@@ -173,8 +171,8 @@ pub(crate) fn add(words: &[String]) -> ExitCode {
     })
 }
 
-pub(crate) fn remove(words: &[String]) -> ExitCode {
-    super::run(words, |Remove { grant }| {
+pub fn remove(arguments: Remove) -> ExitCode {
+    super::run(arguments, |Remove { grant }| {
         let wanted = grant.rules()?;
         let removed = admin::run(delete(&mut grant.connection.admin()?, &wanted))?;
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use vltava_search::time;
 
-use super::{Connection, missing};
+use super::{Connection, Line, missing};
 use crate::{
     admin::{self, Admin, AdminError, KeyType, groups::type_name},
     args,
@@ -19,8 +19,8 @@ use crate::{
 
 /// List, describe, reset and delete consumer, share and streams groups.
 #[derive(Debug, Parser)]
-#[command(name = "vltava group", disable_help_subcommand = true, arg = args::json_flag())]
-struct Arguments {
+#[command(disable_help_subcommand = true, arg = args::json_flag())]
+pub struct Arguments {
     #[command(subcommand)]
     verb: Verb,
     #[command(flatten)]
@@ -103,17 +103,17 @@ enum Type {
 }
 
 impl Type {
-    fn tool(self) -> fn(&[String]) -> ExitCode {
+    fn run_tool(self, line: Line) -> ExitCode {
         match self {
-            Self::Consumer => consumer_groups::run,
-            Self::Share => share_groups::run,
-            Self::Streams => streams_groups::run,
+            Self::Consumer => line.run(consumer_groups::run),
+            Self::Share => line.run(share_groups::run),
+            Self::Streams => line.run(streams_groups::run),
         }
     }
 }
 
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    super::run(words, execute)
+pub fn run(arguments: Arguments) -> ExitCode {
+    super::run(arguments, execute)
 }
 
 fn execute(Arguments { verb, connection }: Arguments) -> Result<ExitCode, AdminError> {
@@ -122,12 +122,12 @@ fn execute(Arguments { verb, connection }: Arguments) -> Result<ExitCode, AdminE
         Verb::Describe { group, members, state } => {
             let kind = admin::run(require(&mut connection.admin()?, &group))?;
             let line = connection.line("describe")?.values("group", [group]);
-            Ok(line.flag("members", members).flag("state", state).run(kind.tool()))
+            Ok(kind.run_tool(line.flag("members", members).flag("state", state)))
         }
         Verb::Reset(options) => reset(&connection, options),
         Verb::Delete { group } => {
             let kind = admin::run(require(&mut connection.admin()?, &group))?;
-            Ok(connection.line("delete")?.values("group", [group]).run(kind.tool()))
+            Ok(kind.run_tool(connection.line("delete")?.values("group", [group])))
         }
     }
 }
@@ -158,7 +158,7 @@ fn reset(connection: &Connection, options: Reset) -> Result<ExitCode, AdminError
         Some(Position::Time(ms)) => Some(rfc3339(ms)),
         _ => None,
     };
-    let code = connection
+    let line = connection
         .line("reset-offsets")?
         .values("group", [group])
         .flag(all, topic.is_empty())
@@ -169,8 +169,8 @@ fn reset(connection: &Connection, options: Reset) -> Result<ExitCode, AdminError
         .values("to-offset", to_offset)
         .values("shift-by", shift_by)
         .flag("execute", execute)
-        .flag("dry-run", !execute)
-        .run(kind.tool());
+        .flag("dry-run", !execute);
+    let code = kind.run_tool(line);
 
     if !execute && code == ExitCode::SUCCESS {
         note("Nothing was changed: add --execute to commit these offsets.");

@@ -5,10 +5,10 @@
 //! error, and what is missing or incomplete gives 1. Those tools cannot adopt that: scripts rely on
 //! them as they are.
 
-pub(super) mod acl;
-pub(super) mod group;
-pub(super) mod topic;
-pub(super) mod user;
+pub mod acl;
+pub mod group;
+pub mod topic;
+pub mod user;
 
 use std::{fmt::Display, path::PathBuf, process::ExitCode};
 
@@ -64,23 +64,19 @@ impl Line {
         self
     }
 
-    /// With `=`, so that no value is read as an option or as `@file`.
+    /// With `=`, so that no value is read as an option.
     fn values(mut self, name: &str, values: impl IntoIterator<Item = impl Display>) -> Self {
         self.0.extend(values.into_iter().map(|value| format!("--{name}={value}")));
         self
     }
 
-    fn run(self, tool: fn(&[String]) -> ExitCode) -> ExitCode {
-        tool(&self.0)
+    fn run<T: Parser>(self, tool: fn(T) -> ExitCode) -> ExitCode {
+        let words = std::iter::once("vltava".to_owned()).chain(self.0);
+        T::try_parse_from(words).map_or_else(|error| args::report(&error), tool)
     }
 }
 
-fn run<T: Parser>(words: &[String], execute: fn(T) -> Result<ExitCode, AdminError>) -> ExitCode {
-    let arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
-
+fn run<T>(arguments: T, execute: fn(T) -> Result<ExitCode, AdminError>) -> ExitCode {
     output::leave_kafkas_conventions();
     execute(arguments).unwrap_or_else(|error| output::fail(&error.to_string()))
 }

@@ -16,8 +16,8 @@ use crate::{
 
 /// List, describe, create, alter and delete topics.
 #[derive(Debug, Parser)]
-#[command(name = "vltava topic", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub struct Arguments {
     #[command(subcommand)]
     verb: Verb,
     #[command(flatten)]
@@ -83,8 +83,8 @@ enum Verb {
     },
 }
 
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    super::run(words, execute)
+pub fn run(arguments: Arguments) -> ExitCode {
+    super::run(arguments, execute)
 }
 
 fn execute(Arguments { verb, connection }: Arguments) -> Result<ExitCode, AdminError> {

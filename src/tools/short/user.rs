@@ -27,8 +27,8 @@ const GENERATED_BYTES: usize = 16;
 
 /// List, describe, create, alter and delete SCRAM users. `vltava acl add` grants them access.
 #[derive(Debug, Parser)]
-#[command(name = "vltava user", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub struct Arguments {
     #[command(subcommand)]
     verb: Verb,
     #[command(flatten)]
@@ -98,8 +98,8 @@ fn parse_quota(text: &str) -> Result<(String, f64), String> {
     Ok((key, limit.ok_or("a quota is a positive number")?))
 }
 
-pub(crate) fn run(words: &[String]) -> ExitCode {
-    super::run(words, execute)
+pub fn run(arguments: Arguments) -> ExitCode {
+    super::run(arguments, execute)
 }
 
 fn execute(Arguments { verb, connection }: Arguments) -> Result<ExitCode, AdminError> {

@@ -13,7 +13,6 @@ use clap::Parser;
 
 use super::{
     admin::{self, Admin, AdminError, KeyType},
-    args,
     new_offsets::reset::ResetOptions,
     output::{accept_list, error, exit_code, fail, print},
     table::{Table, Width, json},
@@ -33,8 +32,8 @@ const STATES: [&str; 6] = ["Empty", "NotReady", "Stable", "Assigning", "Reconcil
 
 /// This tool helps to list, describe, delete and manage the offsets of streams groups.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-streams-groups", infer_long_args = true)]
-struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// The streams group id, which is the application.id. May be repeated.
@@ -98,11 +97,7 @@ struct Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
         Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
@@ -291,6 +286,6 @@ mod tests {
             ("--delete-offsets --group a", "[input-topic]"),
             ("--delete --group a --dry-run", "Only Option [reset-offsets] accepts"),
         ];
-        args::judge(check, "--bootstrap-server h:1", &good, &bad);
+        crate::args::judge(check, "--bootstrap-server h:1", &good, &bad);
     }
 }

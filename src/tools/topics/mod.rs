@@ -32,8 +32,8 @@ const TIMEOUT_MS: i32 = 30_000;
 
 /// This tool helps to create, delete, describe, or change a topic.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-topics", infer_long_args = true)]
-pub(super) struct Arguments {
+#[command(infer_long_args = true)]
+pub struct Arguments {
     /// The Kafka server to connect to.
     #[arg(long, value_name = "SERVER")]
     bootstrap_server: Option<String>,
@@ -154,11 +154,7 @@ impl Report {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub fn run(arguments: Arguments) -> ExitCode {
     let admin = match check(&arguments).and_then(|()| admin(&arguments).map_err(|e| e.to_string()))
     {
         Ok(admin) => admin,

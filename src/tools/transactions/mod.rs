@@ -40,8 +40,8 @@ use crate::{
 /// This tool is used to analyze the transactional state of producers in the cluster. It can be used
 /// to detect and recover from hanging transactions.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-transactions", disable_help_subcommand = true, infer_long_args = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true, infer_long_args = true)]
+pub struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// Print JSON.
@@ -121,8 +121,8 @@ struct Abort {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    args::run(words, |a: &Arguments| carry_out(a).map_err(|e| e.to_string()))
+pub fn run(a: &Arguments) -> ExitCode {
+    output::finish(carry_out(a).map_err(|e| e.to_string()))
 }
 
 fn carry_out(a: &Arguments) -> Result<String, AdminError> {

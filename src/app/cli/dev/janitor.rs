@@ -23,9 +23,6 @@ use crate::{
     tools::output::fail,
 };
 
-/// The argument that makes `vltava dev` the janitor; not for people.
-pub(super) const FLAG: &str = "--janitor";
-
 /// Dropping it ends the process, which then cleans up nothing.
 pub(super) struct Janitor {
     process: Child,
@@ -47,7 +44,7 @@ impl Janitor {
             // Only the standard streams can be passed on. None is ours: whoever reads our output to
             // its end must not wait for the janitor.
             let process = Command::new(std::env::current_exe()?)
-                .args(["dev", FLAG])
+                .args(["dev", "--janitor"])
                 .args(temporary)
                 .stdin(report_reader)
                 .stdout(lifeline_reader)

@@ -33,7 +33,7 @@ use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::{cluster::Cluster, control::Parent, directory::Directory};
-use super::{args, fail, print};
+use super::{fail, print};
 use crate::{os::limits, tools::output::note};
 
 const HOST: &str = "127.0.0.1";
@@ -43,8 +43,7 @@ const UNFIRED_FAULT: u8 = 3;
 
 /// Start a cluster on this machine, with the web console and the schema registry. Ctrl-C stops it.
 #[derive(Debug, Parser)]
-#[command(name = "vltava dev")]
-struct Arguments {
+pub(super) struct Arguments {
     /// Number of nodes. By default 1, or as many as --dir has.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
@@ -91,19 +90,18 @@ struct Arguments {
     /// embedded broker.
     #[arg(long, requires = "control")]
     broker_zero: bool,
+    /// Run as the janitor, with the temporary directory if there is one.
+    #[arg(long, hide = true, num_args = 0..=1)]
+    janitor: Option<Vec<PathBuf>>,
 }
 
 /// Runs the command; returns when the cluster has stopped.
-pub(super) fn run(words: &[String]) -> ExitCode {
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     // First, as the parent may die at any time, and another process then takes its place.
     let parent = Parent::current();
-    if words.first().is_some_and(|flag| flag == janitor::FLAG) {
-        return janitor::run(words.get(1).map(AsRef::as_ref));
+    if let Some(temporary) = &arguments.janitor {
+        return janitor::run(temporary.first().map(PathBuf::as_path));
     }
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
 
     // Each port and each proxied connection takes two, and macOS begins with 256.
     _ = limits::raise_open_files();

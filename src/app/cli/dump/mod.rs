@@ -29,8 +29,8 @@ use crate::{
 
 /// Parse a log file and print its contents, for debugging a seemingly corrupt log segment.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-dump-log", infer_long_args = true, arg = args::json_flag())]
-struct Arguments {
+#[command(infer_long_args = true, arg = args::json_flag())]
+pub(super) struct Arguments {
     /// REQUIRED: the data and index files, separated by commas.
     #[arg(long, value_name = "FILE,…", required = true, value_delimiter = ',')]
     files: Vec<PathBuf>,
@@ -109,11 +109,7 @@ impl Arguments {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     let (decoder, named) = match arguments.decoder() {
         Ok(decoder) => decoder,
         Err(e) => return fail(&e),

@@ -46,8 +46,8 @@ const LIST_BYTES_MAX: u64 = 256 << 20;
 
 /// Take over a stopped Apache Kafka node in place, or roll it back.
 #[derive(Debug, Parser)]
-#[command(name = "vltava takeover", disable_help_subcommand = true)]
-struct Arguments {
+#[command(disable_help_subcommand = true)]
+pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
@@ -134,11 +134,7 @@ struct Verify {
 }
 
 /// Runs the tool.
-pub(super) fn run(words: &[String]) -> ExitCode {
-    let arguments: Arguments = match args::parse(words) {
-        Ok(arguments) => arguments,
-        Err(code) => return code,
-    };
+pub(super) fn run(arguments: Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Plan(a) => plan(a),
         Command::Verify(a) => verify(a),
