@@ -52,12 +52,14 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         }
     }
 
-    if let [_, hook, line @ ..] = &words[..]
-        && hook == completions::HOOK
-    {
-        return completions::names(line);
+    // The internal commands are not in the tree, because clap completes even hidden ones.
+    match &words[..] {
+        [_, hook, line @ ..] if hook == completions::HOOK => completions::names(line),
+        [_, command, flag, rest @ ..] if command == "dev" && flag == dev::janitor::FLAG => {
+            dev::janitor::run(rest.first().map(AsRef::as_ref))
+        }
+        _ => line::parse(&words).map_or_else(|code| code, |(command, words)| command.run(&words)),
     }
-    line::parse(&words).map_or_else(|code| code, |(command, words)| command.run(&words))
 }
 
 fn version() -> String {

@@ -23,6 +23,9 @@ use crate::{
     tools::output::fail,
 };
 
+/// The argument that makes `vltava dev` the janitor; not for people.
+pub(in crate::cli) const FLAG: &str = "--janitor";
+
 /// Dropping it ends the process, which then cleans up nothing.
 pub(super) struct Janitor {
     process: Child,
@@ -44,7 +47,7 @@ impl Janitor {
             // Only the standard streams can be passed on. None is ours: whoever reads our output to
             // its end must not wait for the janitor.
             let process = Command::new(std::env::current_exe()?)
-                .args(["dev", "--janitor"])
+                .args(["dev", FLAG])
                 .args(temporary)
                 .stdin(report_reader)
                 .stdout(lifeline_reader)
@@ -87,7 +90,7 @@ impl Drop for Watched {
     }
 }
 
-pub(super) fn run(temporary: Option<&Path>) -> ExitCode {
+pub(in crate::cli) fn run(temporary: Option<&Path>) -> ExitCode {
     let done = end_nodes()
         .map_err(|e| format!("cannot read from vltava dev: {e}"))
         .and_then(|()| temporary.map_or(Ok(()), directory::remove));

@@ -17,7 +17,7 @@ mod cluster;
 mod control;
 mod directory;
 mod faults;
-mod janitor;
+pub(super) mod janitor;
 mod layout;
 mod listeners;
 mod node;
@@ -90,18 +90,12 @@ pub(super) struct Arguments {
     /// embedded broker.
     #[arg(long, requires = "control")]
     broker_zero: bool,
-    /// Run as the janitor, with the temporary directory if there is one.
-    #[arg(long, hide = true, num_args = 0..=1)]
-    janitor: Option<Vec<PathBuf>>,
 }
 
 /// Runs the command; returns when the cluster has stopped.
 pub(super) fn run(arguments: Arguments) -> ExitCode {
     // First, as the parent may die at any time, and another process then takes its place.
     let parent = Parent::current();
-    if let Some(temporary) = &arguments.janitor {
-        return janitor::run(temporary.first().map(PathBuf::as_path));
-    }
 
     // Each port and each proxied connection takes two, and macOS begins with 256.
     _ = limits::raise_open_files();
