@@ -45,6 +45,16 @@ pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect()
 }
 
+/// What this process adds to a configuration file: its variables, its files and its pod's objects.
+pub fn host_sources() -> Sources<'static> {
+    Sources {
+        environment: environment(),
+        files: Some(&OsFs),
+        kubernetes: Some(Arc::new(PodReader(Arc::new(OsFs)))),
+        ..Sources::default()
+    }
+}
+
 /// The keys and values of a client's file (`--command-config`). Warnings become notices.
 ///
 /// # Errors
