@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, ffi::OsString, path::Path, sync::Arc};
 
 use crate::{
-    base::ports::Fs,
     config::{
         Sources,
         load::{given, text},

@@ -128,7 +128,7 @@ pub(super) async fn run(
 /// A repair reads only the strays of its own broker, and not all that they have.
 async fn warn_of_strays(admin: &Admin, name: &str) {
     let (mut manager, request) = (admin.manager(), ManageRequest::default());
-    match within(STRAYS_TIMEOUT, manager.manage(&request)).await {
+    match within(manager.steps(), STRAYS_TIMEOUT, manager.manage(&request)).await {
         Ok(status) => {
             for dir in status.directories.iter().filter(|dir| dir.strays > 0) {
                 output::note(&format!(
