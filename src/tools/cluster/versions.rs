@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
-    args, output, table,
+    output, table,
 };
 use crate::client::partial::Gap;
 use crate::wire::api::{metadata::DescribeClusterBroker, versions::ApiVersion};
