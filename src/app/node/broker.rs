@@ -50,7 +50,7 @@ use crate::{
         upkeep_driver::{self, Intervals},
     },
     sched::memory::Plan,
-    security::quota::{self, Quotas, Window},
+    security::quota::{Quotas, Window},
     server::{
         Broker, api::creation::Creations, client_metrics::ClientMetrics, context,
         integrity::MetadataScrubber, producer_ids::ProducerIds, turns::Turns,
@@ -525,7 +525,7 @@ fn client_quotas(config: &ServerConfig) -> Quotas {
         length: given("controller.quota.window.size.seconds")
             .map_or(window.length, |seconds| Duration::from_secs(seconds.into())),
     };
-    quota::Quotas::new(window, mutation_window)
+    Quotas::new(window, mutation_window)
 }
 
 fn set_quota_windows(config: &ServerConfig, replicas: &ReplicaTable) {

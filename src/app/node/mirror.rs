@@ -10,9 +10,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use vltava_mirror::{
-    Copier, Ending, Leaders, Source, SourceError, Watch, source, state::SOURCE_ID,
-};
+use vltava_mirror::{Copier, Ending, Leaders, Source, SourceError, Watch, state::SOURCE_ID};
 
 use crate::{
     base::Uuid,
