@@ -86,6 +86,11 @@ impl<'t> Call<'t> {
     }
 }
 
+/// Whether a program with this name runs a tool directly.
+pub(super) fn is_script(program: &str) -> bool {
+    Call::find(&Vltava::command(), &[program.to_owned()]).is_some()
+}
+
 /// The command of `line`, and its arguments as they were typed.
 ///
 /// # Errors

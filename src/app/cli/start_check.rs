@@ -160,10 +160,10 @@ fn storage_tool() -> String {
 /// `vltava storage` to `vltava`.
 fn storage_tool_beside(called: &str) -> String {
     let (dir, name) = called.split_at(called.rfind('/').map_or(0, |at| at + 1));
-    match super::script(name) {
-        Some(_) if name.ends_with(".sh") => quoted(&format!("{dir}kafka-storage.sh")),
-        Some(_) => quoted(&format!("{dir}kafka-storage")),
-        None => format!("{} storage", quoted(called)),
+    match super::line::is_script(name) {
+        true if name.ends_with(".sh") => quoted(&format!("{dir}kafka-storage.sh")),
+        true => quoted(&format!("{dir}kafka-storage")),
+        false => format!("{} storage", quoted(called)),
     }
 }
 
