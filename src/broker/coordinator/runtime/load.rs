@@ -245,7 +245,7 @@ mod tests {
         let tombstone = Record::Group { group: "g".into(), value: None };
         let encoding = batches::Encoding {
             metadata_version: crate::metadata::features::METADATA_VERSION_MAX,
-            compression: crate::record::Compression::None,
+            compression: record::Compression::None,
         };
         let bytes = batches::encode(&[tombstone], encoding, 0).unwrap();
         let mut load = Load::new(shard, Bounds { start: 0, end: 1 });

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
     use crate::{
         base::{ErrorCode, Mono, Uuid},
-        replica::read::session::PartitionFetch,
+        replica::read::session::{PartitionFetch, Terms},
     };
 
     fn begin(shards: &SessionShards, id: i32, epoch: i32, entropy: u64) -> Result<i32, ErrorCode> {
@@ -68,7 +68,14 @@ mod tests {
             last_fetched_epoch: -1,
             log_start_offset: -1,
         };
-        let begun = shards.route(ask, entropy).begin(ask, vec![wanted], vec![], Mono(0), entropy);
+        let begun = shards.route(ask, entropy).begin(
+            Terms::default(),
+            ask,
+            vec![wanted],
+            vec![],
+            Mono(0),
+            entropy,
+        );
         begun.map(|context| context.session_id)
     }
 
