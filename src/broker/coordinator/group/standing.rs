@@ -93,8 +93,8 @@ impl GroupStanding {
         self.committed_by_id().map(|(topic, _, partition, offset)| (topic, partition, offset))
     }
 
-    /// As [`GroupStanding::committed`], each with the id of the topic that it was committed to. That is
-    /// zero if it is unknown.
+    /// As [`GroupStanding::committed`], each with the id of the topic that it was committed to.
+    /// That is zero if it is unknown.
     pub fn committed_by_id(&self) -> impl Iterator<Item = (&Arc<str>, Uuid, PartitionId, Offset)> {
         let live = self.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
         live.map(|((topic, partition), at)| (topic, at.topic_id, *partition, at.offset))

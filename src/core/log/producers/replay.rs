@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl Log {
-    /// Whether the producer's last batch may lie in a corrupt range, so that its retry would be appended
-    /// again.
+    /// Whether the producer's last batch may lie in a corrupt range, so that its retry would be
+    /// appended again.
     ///
     /// # Errors
     /// `Io` or `Offline` if the log must first be loaded.
