@@ -18,7 +18,7 @@ use vltava_app::{
             },
             records::Record,
         },
-        runtime::calls::Token,
+        runtime::{calls::Token, machine::Machine as _},
     },
 };
 

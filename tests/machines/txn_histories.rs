@@ -12,7 +12,7 @@ use crate::txn_world::World;
 use vltava_app::{
     base::ErrorCode,
     coordinator::{
-        runtime::calls::Token,
+        runtime::{calls::Token, machine::Machine as _},
         transaction::{
             calls::{AddCall, EndCall, InitCall, Markers, Producer, TxnCall, TxnReply},
             records::{TopicPartition, TxnRecord, TxnState, TxnValue},

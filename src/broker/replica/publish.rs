@@ -54,13 +54,6 @@ pub struct Published {
     restored_in: BTreeSet<usize>,
 }
 
-fn abort_copied(partition: &mut Partition, now: Now) {
-    if let Err(e) = partition.abort_copied(now) {
-        let id = partition.log.topic_partition();
-        tracing::debug!(partition = %id, code = ?e.code, "Failed to abort a mirrored transaction");
-    }
-}
-
 impl ReplicaTable {
     /// Brings the replicas in line with `delta`, whose result is `image`: makes new ones, gives and
     /// begins to lead, retires those that went. `settings` gives the settings of a topic.

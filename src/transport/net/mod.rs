@@ -44,10 +44,6 @@ mod reader;
 pub mod resolver;
 pub mod service;
 mod spin;
-/// A released path.
-pub mod standby {
-    pub use crate::sched::threads::runtime_builder;
-}
 pub mod steps;
 pub mod stream;
 mod system;

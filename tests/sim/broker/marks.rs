@@ -8,6 +8,7 @@ use vltava_app::{
     base::{ErrorCode, PartitionId},
     coordinator::{
         group::{calls::Call, offsets::calls::EndTxnCall, shard::Shard},
+        runtime::machine::Machine as _,
         transaction::{
             calls::{MarkerAnswer, Markers},
             records::TopicPartition,

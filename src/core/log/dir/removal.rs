@@ -23,7 +23,7 @@ const FILE_BYTES_MIN: u64 = 64 << 10;
 
 /// Files or directories that vanish when their time has come.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Removal {
+struct Removal {
     /// What to remove.
     pub paths: Vec<PathBuf>,
     /// Whether the paths are directories.

@@ -340,7 +340,6 @@ mod tests {
     use crate::log::Recovery;
     use crate::log::fixture::{append, at, dir, new_log, open, sim, small};
     use crate::log::gate::Reason;
-    use crate::log::names::Fate;
     use crate::testing::{
         batches::Batch,
         fs::{Op, SimFs},
