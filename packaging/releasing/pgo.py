@@ -20,7 +20,7 @@ TRAINING = [
 ]
 BRIEFLY = ["--runs=1", "--seconds=2", "--touch-gb=0"]
 #: The crates on the path of records.
-GUIDED = ["core", "transport", "broker"]
+GUIDED = ["core", "sched", "transport", "broker"]
 
 
 def optimize(compile_with: Compile, triple: str) -> Path:

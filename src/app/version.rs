@@ -5,7 +5,7 @@
 use std::sync::OnceLock;
 
 /// From `[workspace.package]` in the root manifest.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 

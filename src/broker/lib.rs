@@ -1,4 +1,4 @@
-//! What a broker does: replicas, coordinators, share groups, and the answers to clients.
+//! What a broker does: replicas, coordinators, share groups, and responses to clients.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

@@ -27,7 +27,7 @@ pub struct Outgoing<'a> {
 
 /// How records are gathered.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct BatchConfig {
     pub(super) batch_bytes: usize,
     pub(super) request_bytes_max: usize,
     pub(super) linger: Duration,
@@ -101,14 +101,14 @@ struct Sticky {
 /// All batches that are not done with.
 #[derive(Debug)]
 pub(super) struct Batches<T> {
-    terms: Terms,
+    opts: BatchConfig,
     queues: BTreeMap<Partition, Queue<T>>,
     /// Where records without a key go, by topic.
     sticky: BTreeMap<Arc<str>, Sticky>,
     /// Batches that are not done with.
     pub(super) count: usize,
-    /// Batches that are done with, but whose caller is yet to be told.
-    untold: usize,
+    /// Batches that are done with, but whose caller is yet to be notified.
+    unreported: usize,
     /// Their bytes.
     pub(super) size: usize,
     /// Whether batches are sent though they are not full.
@@ -120,14 +120,14 @@ pub(super) struct Batches<T> {
 }
 
 impl<T> Batches<T> {
-    pub(super) fn new(terms: Terms) -> Self {
+    pub(super) fn new(opts: BatchConfig) -> Self {
         let (queues, sticky) = (BTreeMap::new(), BTreeMap::new());
         Self {
-            terms,
+            opts,
             queues,
             sticky,
             count: 0,
-            untold: 0,
+            unreported: 0,
             size: 0,
             hurry: false,
             stops_at_failure: false,
@@ -156,9 +156,9 @@ impl<T> Batches<T> {
         let partition = (Arc::clone(&topic.name), sticky.partition);
         let last = self.queues.get(&partition).and_then(|q| q.waiting.back());
         // Batches that leave before they are full move it on, too.
-        let had_its_share = sticky.size >= self.terms.batch_bytes;
+        let had_its_share = sticky.size >= self.opts.batch_bytes;
         sticky.size += size_of(record);
-        if !last.map_or(had_its_share, |b| is_full(b, record, &self.terms)) {
+        if !last.map_or(had_its_share, |b| is_full(b, record, &self.opts)) {
             return partition;
         }
         // The next one that has a leader.
@@ -172,7 +172,7 @@ impl<T> Batches<T> {
         (Arc::clone(&topic.name), next)
     }
 
-    /// Adds a record. Tells whether a new batch began, whose time has to be watched.
+    /// Adds a record. Returns whether a new batch began, whose time has to be watched.
     ///
     /// # Errors
     /// The record alone is too large for a request. `note` comes back.
@@ -183,14 +183,14 @@ impl<T> Batches<T> {
         (timestamp, now): (i64, Instant),
         note: T,
     ) -> Result<bool, (BatchFull, T)> {
-        let terms = self.terms;
+        let opts = self.opts;
         if !self.queues.contains_key(partition) {
             self.queues.insert(partition.clone(), Queue::default());
         }
         let Some(queue) = self.queues.get_mut(partition) else { return Ok(false) };
-        let begins = queue.waiting.back().is_none_or(|b| is_full(b, record, &terms));
+        let begins = queue.waiting.back().is_none_or(|b| is_full(b, record, &opts));
         if begins {
-            let open = BatchBuilder::new(terms.compression).limit(terms.request_bytes_max);
+            let open = BatchBuilder::new(opts.compression).limit(opts.request_bytes_max);
             queue.waiting.push_back(Batch {
                 open: Some(open),
                 sealed: Bytes::new(),
@@ -213,7 +213,7 @@ impl<T> Batches<T> {
         }
         if begins && open.size() > self.compress_above {
             let mut packed =
-                BatchBuilder::new(Compression::of(Codec::Zstd)).limit(terms.request_bytes_max);
+                BatchBuilder::new(Compression::of(Codec::Zstd)).limit(opts.request_bytes_max);
             if packed.append(timestamp, record.key, record.value, record.headers).is_ok() {
                 *open = packed;
             }
@@ -223,7 +223,7 @@ impl<T> Batches<T> {
         self.size += size - batch.size;
         batch.size = size;
         batch.notes.push(note);
-        Ok(begins || size >= terms.batch_bytes)
+        Ok(begins || size >= opts.batch_bytes)
     }
 
     /// Takes what can be sent now: one batch a partition, for leaders that are not `busy`.
@@ -243,9 +243,9 @@ impl<T> Batches<T> {
         for (partition, queue) in self.queues.iter_mut().filter(|(_, q)| !q.under_way) {
             let several = queue.waiting.len() > 1;
             let Some(first) = queue.waiting.front() else { continue };
-            let full = several || first.size >= self.terms.batch_bytes || first.open.is_none();
+            let full = several || first.size >= self.opts.batch_bytes || first.open.is_none();
             let lingers =
-                if full || self.hurry { first.since } else { first.since + self.terms.linger };
+                if full || self.hurry { first.since } else { first.since + self.opts.linger };
             let at = first.not_before.map_or(lingers, |until| until.max(lingers));
             if at > now {
                 due.next = Some(due.next.map_or(at, |next| next.min(at)));
@@ -256,7 +256,7 @@ impl<T> Batches<T> {
                 continue;
             };
             let size = sizes.entry(leader).or_default();
-            let fits = *size == 0 || *size + first.size <= self.terms.request_bytes_max;
+            let fits = *size == 0 || *size + first.size <= self.opts.request_bytes_max;
             if busy.contains(&leader) || !fits {
                 continue;
             }
@@ -280,7 +280,7 @@ impl<T> Batches<T> {
     /// the numbers of this one may be missing.
     pub(super) fn done(&mut self, partition: &Partition, size: usize, broken: bool) {
         self.count -= 1;
-        self.untold += 1;
+        self.unreported += 1;
         self.size -= size;
         if let Some(queue) = self.queues.get_mut(partition) {
             queue.under_way = false;
@@ -292,13 +292,13 @@ impl<T> Batches<T> {
     }
 
     /// The caller knows what became of a batch.
-    pub(super) fn told(&mut self) {
-        self.untold -= 1;
+    pub(super) fn mark_reported(&mut self) {
+        self.unreported -= 1;
     }
 
     /// Whether the caller knows what became of every record.
     pub(super) fn is_settled(&self) -> bool {
-        self.count == 0 && self.untold == 0
+        self.count == 0 && self.unreported == 0
     }
 
     /// A batch has to be sent again, no sooner than `at`.
@@ -329,7 +329,7 @@ impl<T> Batches<T> {
             queue.has_failed |= !queue.waiting.is_empty();
             for batch in queue.waiting.drain(..) {
                 self.count -= 1;
-                self.untold += 1;
+                self.unreported += 1;
                 self.size -= batch.size;
                 out.push((partition.clone(), batch));
             }
@@ -369,9 +369,9 @@ fn size_of(record: &Outgoing<'_>) -> usize {
 }
 
 /// Whether `record` does not go into `batch` any more.
-fn is_full<T>(batch: &Batch<T>, record: &Outgoing<'_>, terms: &Terms) -> bool {
+fn is_full<T>(batch: &Batch<T>, record: &Outgoing<'_>, opts: &BatchConfig) -> bool {
     let size = batch.size + size_of(record);
-    batch.open.is_none() || batch.attempts > 0 || size > terms.batch_bytes
+    batch.open.is_none() || batch.attempts > 0 || size > opts.batch_bytes
 }
 
 #[cfg(test)]
@@ -379,7 +379,7 @@ mod tests {
     use super::*;
     use crate::{base::Uuid, record::BatchHeader};
 
-    const TERMS: Terms = Terms {
+    const OPTIONS: BatchConfig = BatchConfig {
         batch_bytes: 200,
         request_bytes_max: 1000,
         linger: Duration::from_millis(5),
@@ -388,7 +388,7 @@ mod tests {
     const ME: Identity = Identity { id: 7, epoch: 1, transactional: false };
 
     fn topic(leaders: &[i32]) -> Topic {
-        Topic::told("t", Uuid::ONE, leaders.to_vec())
+        Topic::with_leaders("t", Uuid::ONE, leaders.to_vec())
     }
 
     fn add(all: &mut Batches<u32>, topic: &Topic, size: usize, note: u32) -> Partition {
@@ -410,7 +410,7 @@ mod tests {
 
     #[test]
     fn batches_go_when_full_or_old_and_one_at_a_time() {
-        let (mut all, topic) = (Batches::new(TERMS), topic(&[1]));
+        let (mut all, topic) = (Batches::new(OPTIONS), topic(&[1]));
         let begun = topic_time(&topic);
         let partition = add(&mut all, &topic, 10, 0);
         assert!(due(&mut all, begun).is_empty());
@@ -419,38 +419,38 @@ mod tests {
         }
         let first = due(&mut all, begun).remove(0).1;
         assert_eq!(first.notes, [0, 1]);
-        assert!(due(&mut all, begun + TERMS.linger).is_empty(), "one is under way");
+        assert!(due(&mut all, begun + OPTIONS.linger).is_empty(), "one is under way");
         all.again(&partition, first, begun);
         let first = due(&mut all, begun).remove(0).1;
         let head = |batch: &Batch<u32>| BatchHeader::read(&batch.bytes()).unwrap();
         assert_eq!((head(&first).producer_id, head(&first).base_sequence), (7, 0));
         all.done(&partition, first.size(), false);
-        let second = due(&mut all, begun + TERMS.linger).remove(0).1;
+        let second = due(&mut all, begun + OPTIONS.linger).remove(0).1;
         assert_eq!((head(&second).base_sequence, all.count), (2, 1));
         all.done(&partition, second.size(), true);
         assert_eq!((all.count, all.size), (0, 0));
-        all.told();
+        all.mark_reported();
         assert!(!all.is_settled(), "who flushes waits until both are told of");
-        all.told();
+        all.mark_reported();
         assert!(all.is_settled());
         add(&mut all, &topic, 1, 9);
-        assert_eq!(head(&due(&mut all, begun + TERMS.linger)[0].1).base_sequence, 0);
+        assert_eq!(head(&due(&mut all, begun + OPTIONS.linger)[0].1).base_sequence, 0);
     }
 
     #[test]
     fn records_without_a_key_change_partitions_with_the_batch() {
-        let (mut all, topic) = (Batches::new(TERMS), topic(&[1, -1, 1]));
+        let (mut all, topic) = (Batches::new(OPTIONS), topic(&[1, -1, 1]));
         let all: Vec<i32> = (0..6).map(|n| add(&mut all, &topic, 45, n).1).collect();
         assert_eq!(all, [0, 0, 2, 2, 0, 0]);
     }
 
     #[test]
     fn slow_records_without_a_key_reach_all_partitions() {
-        let (mut all, topic) = (Batches::new(TERMS), topic(&[1, 1]));
+        let (mut all, topic) = (Batches::new(OPTIONS), topic(&[1, 1]));
         let mut at = topic_time(&topic);
         let mut send = |n| {
             let partition = add(&mut all, &topic, 45, n);
-            at += TERMS.linger;
+            at += OPTIONS.linger;
             let batch = due(&mut all, at).remove(0).1;
             all.done(&partition, batch.size(), false);
             partition.1
@@ -460,7 +460,7 @@ mod tests {
 
     #[test]
     fn a_record_may_be_larger_than_a_batch_and_not_than_a_request() {
-        let (mut all, topic) = (Batches::new(TERMS), topic(&[1]));
+        let (mut all, topic) = (Batches::new(OPTIONS), topic(&[1]));
         add(&mut all, &topic, 900, 0);
         let value = vec![0; 1000];
         let record = Outgoing { value: Some(&value), ..Outgoing::default() };

@@ -31,7 +31,7 @@ pub(super) enum KeyType {
     Transaction,
 }
 
-/// A topic as the cluster last told it.
+/// A topic as the cluster last reported it.
 #[derive(Debug, Clone)]
 pub(super) struct Topic {
     pub(super) name: Arc<str>,
@@ -43,7 +43,7 @@ pub(super) struct Topic {
 
 #[cfg(test)]
 impl Topic {
-    pub(super) fn told(name: &str, id: Uuid, leaders: Vec<i32>) -> Self {
+    pub(super) fn with_leaders(name: &str, id: Uuid, leaders: Vec<i32>) -> Self {
         Self { name: name.into(), id, leaders, known_since: Instant::now() }
     }
 
@@ -56,8 +56,8 @@ impl Topic {
 struct Known {
     nodes: BTreeMap<i32, Address>,
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
-    /// Whether a person was told that the cluster keeps silent.
-    told: bool,
+    /// Whether the user was warned that the cluster is silent.
+    has_warned: bool,
 }
 
 /// What a client knows of its cluster. Cheap to clone; all clones know the same.
@@ -109,7 +109,8 @@ impl Cluster {
         self.known(|known| known.topics.get(topic)?.leaders.get(at).copied()).filter(|id| *id >= 0)
     }
 
-    /// The topic, with a leader for each partition; asks until the cluster has it, `within` this time.
+    /// The topic, with a leader for each partition; polls until the cluster has it, `within` this
+    /// time.
     ///
     /// # Errors
     /// `TimedOut`, or what cannot get better.
@@ -145,10 +146,10 @@ impl Cluster {
         }
     }
 
-    /// Asks who leads these topics.
+    /// Queries the leaders of these topics.
     ///
     /// # Errors
-    /// `Network`, `Refused`.
+    /// `Network`, `Rejected`.
     pub(super) async fn refresh(&self, names: &[String]) -> Result<(), ClientError> {
         let topic = |name: &String| MetadataRequestTopic {
             name: Some(name.clone()),
@@ -159,34 +160,34 @@ impl Cluster {
             allow_auto_topic_creation: self.common.creates_topics,
             ..MetadataRequest::default()
         };
-        let answer = self.ask_any(&request).await?;
-        self.learn(answer)
+        let response = self.call_any(&request).await?;
+        self.learn(response)
     }
 
-    /// Asks for the topics with these ids.
+    /// Queries the topics with these ids.
     ///
     /// # Errors
-    /// `Network`, `Refused`.
+    /// `Network`, `Rejected`.
     pub(super) async fn refresh_ids(&self, ids: &[Uuid]) -> Result<(), ClientError> {
         let topic = |id: &Uuid| MetadataRequestTopic { topic_id: *id, name: None };
         let topics = Some(ids.iter().map(topic).collect());
         let request = MetadataRequest { topics, ..MetadataRequest::default() };
-        let answer = self.ask_any(&request).await?;
-        self.learn(answer)
+        let response = self.call_any(&request).await?;
+        self.learn(response)
     }
 
     /// Takes over the brokers and leaders of a response.
     ///
     /// # Errors
-    /// `Refused`: the error of a topic that a retry does not fix.
-    pub(super) fn learn(&self, answer: MetadataResponse) -> Result<(), ClientError> {
-        let nodes = answer.brokers.into_iter();
+    /// `Rejected`: the error of a topic that a retry does not fix.
+    pub(super) fn learn(&self, response: MetadataResponse) -> Result<(), ClientError> {
+        let nodes = response.brokers.into_iter();
         let nodes = nodes.filter_map(|b| Some((b.node_id, (b.host, u16::try_from(b.port).ok()?))));
         let nodes: BTreeMap<i32, Address> = nodes.collect();
         let mut refused = Ok(());
         self.known(|known| {
             known.nodes = nodes;
-            for topic in answer.topics {
+            for topic in response.topics {
                 let Some(name) = topic.name else { continue };
                 if topic.error_code != ErrorCode::None {
                     known.topics.remove(name.as_str());
@@ -211,52 +212,52 @@ impl Cluster {
         refused
     }
 
-    /// Asks any node that answers. Tells a person if that takes long.
+    /// Calls any node that responds. Warns the user if that takes long.
     ///
     /// # Errors
-    /// `Network`, `Unsupported`. Errors in the answer are the caller's.
-    pub(super) async fn ask_any<R: Request>(
+    /// `Network`, `Unsupported`. Errors in the response are the caller's.
+    pub(super) async fn call_any<R: Request>(
         &self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        let asking = async {
+        let attempts = async {
             let mut last = ClientError::Network("no node is available".to_owned());
             // Those that were named last: the cluster's own word is newer.
             let nodes = self.known(|known| known.nodes.values().cloned().collect::<Vec<_>>());
             for node in nodes.iter().chain(self.bootstrap.iter()) {
-                match self.ask_node(node, request).await {
+                match self.call_node(node, request).await {
                     Err(e) if e.is_retriable() => last = e,
                     done => return done,
                 }
             }
             Err(last)
         };
-        tokio::pin!(asking);
+        tokio::pin!(attempts);
         tokio::select! {
-            done = &mut asking => {
+            done = &mut attempts => {
                 if let Err(e) = &done {
-                    self.tell(&e.to_string());
+                    self.warn_slow(&e.to_string());
                 }
                 return done;
             }
             () = tokio::time::sleep(SILENCE_MAX) => {}
         }
-        self.tell("no node has responded yet");
-        asking.await
+        self.warn_slow("no node has responded yet");
+        attempts.await
     }
 
-    fn tell(&self, why: &str) {
-        if !self.known(|known| std::mem::replace(&mut known.told, true)) {
+    fn warn_slow(&self, why: &str) {
+        if !self.known(|known| std::mem::replace(&mut known.has_warned, true)) {
             note(&format!("WARN waiting for {}: {why}", self.common.servers));
         }
     }
 
-    async fn ask_node<R: Request>(
+    async fn call_node<R: Request>(
         &self,
         node: &Address,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        Connection::open(node, &self.common).await?.ask(request).await
+        Connection::open(node, &self.common).await?.call(request).await
     }
 
     /// Connects to a node by its id.
@@ -274,7 +275,7 @@ impl Cluster {
     /// Connects to the coordinator of a group or a transactional id.
     ///
     /// # Errors
-    /// `Network`, `Refused`.
+    /// `Network`, `Rejected`.
     pub(super) async fn connect_coordinator(
         &self,
         kind: KeyType,
@@ -288,10 +289,10 @@ impl Cluster {
             },
             coordinator_keys: vec![key.to_owned()],
         };
-        let answer = self.ask_any(&request).await?;
-        let (code, message, host, port) = match answer.coordinators.into_iter().next() {
+        let response = self.call_any(&request).await?;
+        let (code, message, host, port) = match response.coordinators.into_iter().next() {
             Some(c) => (c.error_code, c.error_message, c.host, c.port),
-            None => (answer.error_code, answer.error_message, answer.host, answer.port),
+            None => (response.error_code, response.error_message, response.host, response.port),
         };
         ClientError::check(code, message)?;
         let port = u16::try_from(port);

@@ -29,14 +29,14 @@ pub(super) struct Connection {
     peer: PeerClient,
     versions: Vec<ApiVersion>,
     client_id: Arc<str>,
-    asked: i32,
+    correlation_id: i32,
 }
 
 impl Connection {
-    /// Connects, and asks what the node serves.
+    /// Connects, and queries the node's API versions.
     ///
     /// # Errors
-    /// `Network`, `Refused`.
+    /// `Network`, `Rejected`.
     pub(super) async fn open(to: &Address, common: &Common) -> Result<Self, ClientError> {
         let config = PeerConfig {
             connect_timeout: common.request_timeout.min(PeerConfig::default().connect_timeout),
@@ -49,15 +49,16 @@ impl Connection {
         let client_id = common.client_id.as_str().into();
         let (address, metrics) = (to.clone(), common.metrics.clone());
         metrics.record(sensors::CONNECTIONS, 1.0);
-        let mut open = Self { address, metrics, peer, versions: Vec::new(), client_id, asked: 0 };
+        let mut open =
+            Self { address, metrics, peer, versions: Vec::new(), client_id, correlation_id: 0 };
         let request = ApiVersionsRequest {
             client_software_name: SOFTWARE.to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..Default::default()
         };
-        let answer: ApiVersionsResponse = open.ask_in(&request, 3).await?;
-        ClientError::check(answer.error_code, None)?;
-        open.versions = answer.api_keys;
+        let response: ApiVersionsResponse = open.call_in(&request, 3).await?;
+        ClientError::check(response.error_code, None)?;
+        open.versions = response.api_keys;
         Ok(open)
     }
 
@@ -73,48 +74,48 @@ impl Connection {
         if known { Ok(version) } else { Err(ClientError::Unsupported(key)) }
     }
 
-    /// Asks, and awaits the answer.
+    /// Sends a request, and awaits the response.
     ///
     /// # Errors
-    /// `Network`, `Unsupported`. Errors in the answer are the caller's.
-    pub(super) async fn ask<R: Request>(
+    /// `Network`, `Unsupported`. Errors in the response are the caller's.
+    pub(super) async fn call<R: Request>(
         &mut self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        self.ask_up_to(request, i16::MAX).await
+        self.call_up_to(request, i16::MAX).await
     }
 
-    /// As [`Self::ask`], in version `max` at most.
+    /// As [`Self::call`], in version `max` at most.
     ///
     /// # Errors
     /// As there.
-    pub(super) async fn ask_up_to<R: Request>(
+    pub(super) async fn call_up_to<R: Request>(
         &mut self,
         request: &R,
         max: i16,
     ) -> Result<R::Response, ClientError> {
-        self.ask_in(request, self.version(R::KEY, max)?).await
+        self.call_in(request, self.version(R::KEY, max)?).await
     }
 
-    async fn ask_in<R: Request>(
+    async fn call_in<R: Request>(
         &mut self,
         request: &R,
         version: i16,
     ) -> Result<R::Response, ClientError> {
         let frame = self.frame(request, version)?;
         let begun = Instant::now();
-        let answer = self.peer.call(frame).await?;
-        self.metrics.record_response(R::KEY, answer.len() + size_of::<i32>(), begun.elapsed());
-        let decoded = frame::decode_response::<R::Response>(&answer, version);
+        let reply = self.peer.call(frame).await?;
+        self.metrics.record_response(R::KEY, reply.len() + size_of::<i32>(), begun.elapsed());
+        let decoded = frame::decode_response::<R::Response>(&reply, version);
         let (_, response) = decoded.map_err(|e| self.garbled(R::KEY, &e))?;
         Ok(response)
     }
 
-    /// Sends a request that is not answered. Nothing else may be asked on this connection.
+    /// Sends a request that has no response. Nothing else may be sent on this connection.
     ///
     /// # Errors
     /// `Network`, `Unsupported`.
-    pub(super) async fn tell<R: Request>(
+    pub(super) async fn send_one_way<R: Request>(
         &mut self,
         request: &R,
         max: i16,
@@ -124,8 +125,9 @@ impl Connection {
     }
 
     fn frame<R: Request>(&mut self, request: &R, version: i16) -> Result<Vec<Chunk>, ClientError> {
-        self.asked = self.asked.wrapping_add(1);
-        let frame = frame::encode_request(self.asked, Some(&self.client_id), request, version);
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let frame =
+            frame::encode_request(self.correlation_id, Some(&self.client_id), request, version);
         let frame = frame.map_err(|e| ClientError::Usage(format!("{}: {e}", R::KEY)))?;
         self.metrics.record_request(frame.iter().map(Chunk::len).sum());
         Ok(frame)

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{
     ClientError, Partition,
     cluster::Cluster,
-    fetcher::{Fetchers, Found, Position, Terms},
+    fetcher::{FetchConfig, Fetchers, Found, Position},
     group::{Change, Membership, Offsets, Owned, Reply, Settings},
     sensors::{self, Metrics},
     settings::{Common, Properties, Reader, bad},
@@ -36,7 +36,7 @@ pub enum Event {
 #[derive(Debug)]
 pub struct Consumer {
     cluster: Cluster,
-    terms: Terms,
+    opts: FetchConfig,
     group: Option<Group>,
     /// Where the next record of each partition is.
     positions: BTreeMap<Partition, Position>,
@@ -71,7 +71,7 @@ impl Consumer {
             [("earliest", Some(Start::Earliest)), ("latest", Some(Start::Latest)), ("none", None)];
         let levels = [("read_uncommitted", false), ("read_committed", true)];
         let wait = read.ms("fetch.max.wait.ms", 500)?.as_millis();
-        let terms = Terms {
+        let opts = FetchConfig {
             max_wait_ms: i32::try_from(wait).unwrap_or(i32::MAX),
             min_bytes: read.get("fetch.min.bytes", 1)?,
             max_bytes: read.get("fetch.max.bytes", 52_428_800)?,
@@ -89,7 +89,7 @@ impl Consumer {
         let group = group.map(|id| Group::new(id, read)).transpose()?;
         Ok(Self {
             cluster,
-            terms,
+            opts,
             group,
             positions: BTreeMap::new(),
             fetchers: None,
@@ -200,7 +200,7 @@ impl Consumer {
             None => self.cluster.clone(),
         };
         let positions = self.positions.clone();
-        self.fetchers = Some(Fetchers::start(cluster, coordinator, positions, self.terms));
+        self.fetchers = Some(Fetchers::start(cluster, coordinator, positions, self.opts));
     }
 
     /// Takes on what the group assigns, after what goes to others was committed.
@@ -227,7 +227,7 @@ impl Consumer {
             group.committed.remove(partition);
         }
         for partition in &assigned {
-            let otherwise = suspended.get(partition).copied().map(Start::At).or(self.terms.reset);
+            let otherwise = suspended.get(partition).copied().map(Start::At).or(self.opts.reset);
             self.positions.insert(partition.clone(), Position::Committed(otherwise));
         }
         if !(revoked.is_empty() && assigned.is_empty()) {

@@ -5,7 +5,7 @@
 pub struct Diagnosis {
     /// The most urgent first.
     pub problems: Vec<Problem>,
-    /// A line for each check that could not tell.
+    /// A line for each check that was inconclusive.
     pub unchecked: Vec<String>,
     /// Worth knowing, and nothing wrong.
     pub notes: Vec<String>,

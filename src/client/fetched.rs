@@ -43,7 +43,7 @@ pub struct Part {
 #[derive(Debug)]
 struct Batch {
     header: BatchHeader,
-    /// What follows the header, inflated.
+    /// What follows the header, decompressed.
     section: Bytes,
 }
 
@@ -85,7 +85,7 @@ impl Part {
         for batch in batches(bytes) {
             let (header, batch) = match batch {
                 Ok(whole) => whole,
-                // An answer may end within a batch.
+                // A response may end within a batch.
                 Err(BatchError::Truncated { .. }) => break,
                 Err(e) => return Err(damaged(&e)),
             };
@@ -93,11 +93,11 @@ impl Part {
                 check_crc(&header, batch).map_err(|e| damaged(&e))?;
             }
             next = header.next_offset();
-            let limit = Rules::inflated_bytes_for(header.size);
+            let limit = Rules::decompressed_bytes_for(header.size);
             let section =
                 match section(&header, batch, limit, &mut scratch).map_err(|e| damaged(&e))? {
                     std::borrow::Cow::Borrowed(lent) => bytes.slice_ref(lent),
-                    std::borrow::Cow::Owned(inflated) => inflated.into(),
+                    std::borrow::Cow::Owned(decompressed) => decompressed.into(),
                 };
             if let Some(aborted) = &mut aborted {
                 while aborted.last().is_some_and(|a| a.first_offset <= header.last_offset()) {

@@ -29,9 +29,9 @@ const FETCH_BY_NAME_MAX: i16 = 12;
 /// The longest pause between attempts for a partition that stays unreadable.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// What is asked of leaders.
+/// The parameters of a fetch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct FetchConfig {
     pub(super) max_wait_ms: i32,
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
@@ -47,7 +47,7 @@ pub(super) struct Terms {
 pub(super) enum Position {
     /// The consumer knows this offset.
     Known(Offset),
-    /// The consumer is yet to be told the offset.
+    /// The consumer is yet to be notified of the offset.
     From(Start),
     /// The group's committed offset, or else this.
     Committed(Option<Start>),
@@ -103,13 +103,12 @@ impl Fetchers {
         cluster: Cluster,
         coordinator: Option<Coordinator>,
         positions: Positions,
-        terms: Terms,
+        opts: FetchConfig,
     ) -> Self {
         let (sender, found) = mpsc::channel(1);
         let stalled = positions.keys().map(|partition| (partition.clone(), None)).collect();
         let stalled = Stalled(Arc::new(Mutex::new(stalled)));
-        let reader =
-            Reader { cluster, coordinator, terms, found: sender, stalled: stalled.clone() };
+        let reader = Reader { cluster, coordinator, opts, found: sender, stalled: stalled.clone() };
         let mut task = JoinSet::new();
         task.spawn(async move {
             if let Err(e) = Box::pin(reader.supervise(positions)).await {
@@ -138,7 +137,7 @@ impl Fetchers {
 struct Reader {
     cluster: Cluster,
     coordinator: Option<Coordinator>,
-    terms: Terms,
+    opts: FetchConfig,
     found: mpsc::Sender<Found>,
     stalled: Stalled,
 }
@@ -184,14 +183,14 @@ impl Reader {
     async fn prepare(&self, idle: &mut Positions) -> Result<(), ClientError> {
         let names: BTreeSet<&str> = idle.keys().map(|(name, _)| &**name).collect();
         self.cluster.refresh(&names.into_iter().map(str::to_owned).collect::<Vec<_>>()).await?;
-        let asked = idle.iter().filter(|(_, at)| matches!(at, Position::Committed(_)));
-        let asked: Vec<Partition> = asked.map(|(partition, _)| partition.clone()).collect();
-        let Some(coordinator) = self.coordinator.as_ref().filter(|_| !asked.is_empty()) else {
+        let requested = idle.iter().filter(|(_, at)| matches!(at, Position::Committed(_)));
+        let requested: Vec<Partition> = requested.map(|(partition, _)| partition.clone()).collect();
+        let Some(coordinator) = self.coordinator.as_ref().filter(|_| !requested.is_empty()) else {
             return Ok(());
         };
-        let committed = match coordinator.committed(asked.clone()).await {
+        let committed = match coordinator.committed(requested.clone()).await {
             Ok(committed) => committed,
-            Err(e) => return self.stalled.note(&asked, e),
+            Err(e) => return self.stalled.note(&requested, e),
         };
         for (partition, position) in idle {
             if let Position::Committed(otherwise) = *position {
@@ -228,11 +227,11 @@ impl Reader {
         let version_max = if has_ids { i16::MAX } else { FETCH_BY_NAME_MAX };
         loop {
             let is_complete = self.resolve(&mut leader, positions).await?;
-            let request = request(&self.cluster, positions, self.terms);
+            let request = request(&self.cluster, positions, self.opts);
             if request.topics.is_empty() {
                 return Ok(());
             }
-            let response = leader.ask_up_to(&request, version_max).await?;
+            let response = leader.call_up_to(&request, version_max).await?;
             let mut parts = Vec::new();
             let is_clean = self.accept(response, positions, &mut parts);
             if !parts.is_empty() {
@@ -256,7 +255,7 @@ impl Reader {
         });
         let starts: BTreeMap<Partition, Start> = starts.collect();
         let mut known = Offsets::new();
-        for (partition, offset) in look_up(leader, &starts, self.terms.committed_only).await? {
+        for (partition, offset) in look_up(leader, &starts, self.opts.committed_only).await? {
             match offset {
                 Ok(offset) => _ = known.insert(partition, offset),
                 Err(e) => self.stalled.note([&partition], e)?,
@@ -296,23 +295,23 @@ impl Reader {
                 let partition = (Arc::clone(&name), data.partition_index);
                 let Some(&Position::Known(from)) = positions.get(&partition) else { continue };
                 if data.error_code == ErrorCode::OffsetOutOfRange {
-                    let reset = self.terms.reset.ok_or_else(|| no_reset(&partition))?;
+                    let reset = self.opts.reset.ok_or_else(|| no_reset(&partition))?;
                     positions.insert(partition, Position::From(reset));
                     continue;
                 }
                 if data.error_code != ErrorCode::None {
                     let message = Some(format!("{name}-{}", data.partition_index));
-                    let error = ClientError::Refused { code: data.error_code, message };
+                    let error = ClientError::Rejected { code: data.error_code, message };
                     self.stalled.note([&partition], error)?;
                     is_clean = false;
                     continue;
                 }
                 self.stalled.lock().remove(&partition);
-                let is_stable_end = self.terms.committed_only;
+                let is_stable_end = self.opts.committed_only;
                 let end = if is_stable_end { data.last_stable_offset } else { data.high_watermark };
                 let start = data.log_start_offset;
                 // The same corrupt bytes would come again.
-                let part = read(partition, from, data, self.terms);
+                let part = read(partition, from, data, self.opts);
                 let part = part.map_err(|e| ClientError::Usage(e.to_string()))?;
                 if part.next > from {
                     let (lag, lead) =
@@ -337,15 +336,15 @@ fn read(
     partition: Partition,
     from: Offset,
     data: PartitionData,
-    terms: Terms,
+    opts: FetchConfig,
 ) -> Result<Part, ClientError> {
-    let aborted = terms.committed_only.then(|| data.aborted_transactions.unwrap_or_default());
-    let wanted = Wanted { from, aborted, check_crcs: terms.check_crcs };
+    let aborted = opts.committed_only.then(|| data.aborted_transactions.unwrap_or_default());
+    let wanted = Wanted { from, aborted, check_crcs: opts.check_crcs };
     let bytes = data.records.bytes().cloned().unwrap_or_default();
     Part::read(partition, &bytes, wanted)
 }
 
-fn request(cluster: &Cluster, positions: &Positions, terms: Terms) -> FetchRequest {
+fn request(cluster: &Cluster, positions: &Positions, opts: FetchConfig) -> FetchRequest {
     let mut topics: BTreeMap<&Arc<str>, FetchTopic> = BTreeMap::new();
     for ((name, partition), position) in positions {
         let Position::Known(offset) = position else { continue };
@@ -357,15 +356,15 @@ fn request(cluster: &Cluster, positions: &Positions, terms: Terms) -> FetchReque
         topic.partitions.push(FetchPartition {
             partition: *partition,
             fetch_offset: *offset,
-            partition_max_bytes: terms.partition_max_bytes,
+            partition_max_bytes: opts.partition_max_bytes,
             ..FetchPartition::default()
         });
     }
     FetchRequest {
-        max_wait_ms: terms.max_wait_ms,
-        min_bytes: terms.min_bytes,
-        max_bytes: terms.max_bytes,
-        isolation_level: i8::from(terms.committed_only),
+        max_wait_ms: opts.max_wait_ms,
+        min_bytes: opts.min_bytes,
+        max_bytes: opts.max_bytes,
+        isolation_level: i8::from(opts.committed_only),
         topics: topics.into_values().collect(),
         ..FetchRequest::default()
     }

@@ -42,7 +42,7 @@ mod positions;
 pub mod producer;
 pub mod range;
 mod sender;
-pub mod sensors;
+pub(crate) mod sensors;
 pub mod settings;
 pub mod share;
 mod transactions;
@@ -91,9 +91,9 @@ pub enum ClientError {
         /// What is wrong.
         why: String,
     },
-    /// The answer is an error.
+    /// The response is an error.
     #[error("{}{}", .code.name(), .message.as_deref().map_or(String::new(), |m| format!(": {m}")))]
-    Refused {
+    Rejected {
         /// Its code.
         code: ErrorCode,
         /// The server's text.
@@ -112,11 +112,11 @@ fn hint(key: ApiKey) -> &'static str {
 }
 
 impl ClientError {
-    /// An error that an answer carries, if it carries one.
+    /// An error that a response carries, if it carries one.
     fn check(code: ErrorCode, message: Option<String>) -> Result<(), Self> {
         match code {
             ErrorCode::None => Ok(()),
-            code => Err(Self::Refused { code, message }),
+            code => Err(Self::Rejected { code, message }),
         }
     }
 
@@ -124,7 +124,7 @@ impl ClientError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Network(_) => true,
-            Self::Refused { code, .. } => code.is_retriable(),
+            Self::Rejected { code, .. } => code.is_retriable(),
             Self::Usage(_) | Self::TimedOut(_) | Self::Unsupported(_) | Self::NotLetIn { .. } => {
                 false
             }
@@ -139,9 +139,9 @@ impl ClientError {
             Self::NotLetIn { class, .. } => (*class).to_owned(),
             Self::TimedOut(_) => "Timeout".to_owned(),
             Self::Unsupported(_) => "UnsupportedVersion".to_owned(),
-            Self::Refused { code: ErrorCode::RequestTimedOut, .. } => "Timeout".to_owned(),
-            Self::Refused { code: ErrorCode::MessageTooLarge, .. } => "RecordTooLarge".to_owned(),
-            Self::Refused { code, .. } => format!("{code:?}").replace("Exception", ""),
+            Self::Rejected { code: ErrorCode::RequestTimedOut, .. } => "Timeout".to_owned(),
+            Self::Rejected { code: ErrorCode::MessageTooLarge, .. } => "RecordTooLarge".to_owned(),
+            Self::Rejected { code, .. } => format!("{code:?}").replace("Exception", ""),
         };
         format!("org.apache.kafka.common.errors.{class}Exception")
     }

@@ -1,6 +1,6 @@
 //! A result that comes with what could not be seen.
 //!
-//! A list from the brokers that are up looks like a complete list. So whatever asks several
+//! A list from the brokers that are up looks like a complete list. So whatever queries several
 //! brokers, coordinators or objects returns a [`Partial`], whose value is private: the caller gets
 //! it only by passing the gaps on, or by failing if there are any. The tools pass them to
 //! `output::accept`, and the web console to the warnings of its page.

@@ -1,4 +1,5 @@
-//! Where reading begins: offsets by time, asked of leaders (`OffsetFetcher`). Uses `connection`.
+//! Where reading begins: offsets by time, queried from leaders (`OffsetFetcher`). Uses
+//! `connection`.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +24,8 @@ impl Start {
     }
 }
 
-/// Asks a leader where its partitions begin or end. With `committed_only` the end is that for
-/// readers of committed records.
+/// Queries a leader for where its partitions begin or end. With `committed_only` the end is that
+/// for readers of committed records.
 ///
 /// # Errors
 /// Of the request. The error of a partition is its result.
@@ -61,7 +62,7 @@ pub(super) async fn look_up(
         topics: topics.into_values().collect(),
         timeout_ms: 30_000,
     };
-    for topic in leader.ask(&request).await?.topics {
+    for topic in leader.call(&request).await?.topics {
         for p in topic.partitions {
             if let Some(result) = out.get_mut(&(topic.name.as_str().into(), p.partition_index)) {
                 *result = ClientError::check(p.error_code, None).map(|()| p.offset);

@@ -1,5 +1,5 @@
-//! A producer by Java's properties (`KafkaProducer`): takes records and tells what became of each batch.
-//! Uses `batches`, `cluster`, `sender`, `settings`, `transactions`.
+//! A producer by Java's properties (`KafkaProducer`): takes records and reports each batch's
+//! result. Uses `batches`, `cluster`, `sender`, `settings`, `transactions`.
 
 use std::{
     collections::BTreeSet,
@@ -11,7 +11,7 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::{
     ClientError, Partition,
-    batches::{Batches, Identity, Terms},
+    batches::{BatchConfig, Batches, Identity},
     cluster::Cluster,
     now_ms,
     sender::{self, Listener, Sending, Shared},
@@ -30,7 +30,7 @@ use crate::{
 pub struct Producer<T> {
     shared: Arc<Shared<T>>,
     sender: JoinHandle<()>,
-    terms: Limits,
+    opts: Limits,
     transaction: Option<Transaction>,
     seed: u64,
 }
@@ -51,7 +51,8 @@ struct Transaction {
 }
 
 impl<T: Send + 'static> Producer<T> {
-    /// A producer that has sent nothing yet. `listener` is told of each batch; it must not wait.
+    /// A producer that has sent nothing yet. `listener` is notified of each batch; it must not
+    /// wait.
     ///
     /// # Errors
     /// `Usage`: a property is none.
@@ -74,7 +75,7 @@ impl<T: Send + 'static> Producer<T> {
         let (read, common) = (Reader(properties), Common::new(properties, "producer")?);
         let credentials = credentials.unwrap_or(common.credentials);
         let cluster = Cluster::new(Common { credentials, ..common })?;
-        let (terms, sending) = (gathering(read)?, sending(read)?);
+        let (opts, sending) = (gathering(read)?, sending(read)?);
         let limits = Limits {
             block_max: read.ms("max.block.ms", 60_000)?,
             memory: read.get("buffer.memory", 33_554_432)?,
@@ -91,10 +92,10 @@ impl<T: Send + 'static> Producer<T> {
             partitions: BTreeSet::new(),
         });
         let listener: Listener<T> = Box::new(listener);
-        let shared = Arc::new(Shared::new(cluster, sending, Batches::new(terms), listener));
+        let shared = Arc::new(Shared::new(cluster, sending, Batches::new(opts), listener));
         let sender = tokio::spawn(sender::run(Arc::clone(&shared)));
         let seed = OsEntropy.u64();
-        Ok(Self { shared, sender, terms: limits, transaction, seed })
+        Ok(Self { shared, sender, opts: limits, transaction, seed })
     }
 
     /// Takes a record for `topic`. `note` comes back with what became of it.
@@ -129,7 +130,7 @@ impl<T: Send + 'static> Producer<T> {
 
     /// Its measurements, which continue to be updated.
     pub fn metrics(&self) -> Metrics {
-        let available = self.terms.memory.saturating_sub(self.shared.with(|all| all.size));
+        let available = self.opts.memory.saturating_sub(self.shared.with(|all| all.size));
         self.shared.metrics().record(sensors::BUFFER_AVAILABLE, sensors::number(available));
         self.shared.metrics().clone()
     }
@@ -142,19 +143,19 @@ impl<T: Send + 'static> Producer<T> {
     ) -> Result<(), (ClientError, T)> {
         let topic = match self.shared.cluster.topic(topic) {
             Some(topic) => topic,
-            None => match self.shared.cluster.await_topic(topic, self.terms.block_max).await {
+            None => match self.shared.cluster.await_topic(topic, self.opts.block_max).await {
                 Ok(topic) => topic,
                 Err(e) => return Err((e, note)),
             },
         };
-        let limit = self.terms.memory;
+        let limit = self.opts.memory;
         if self.shared.with(|all| all.size >= limit) {
             let room = self.shared.until(|all| all.size < limit);
             let begun = Instant::now();
-            let waited = tokio::time::timeout(self.terms.block_max, room).await;
+            let waited = tokio::time::timeout(self.opts.block_max, room).await;
             self.shared.metrics().record(sensors::BUFFER_WAIT, sensors::nanos(begun.elapsed()));
             if waited.is_err() {
-                let ms = self.terms.block_max.as_millis();
+                let ms = self.opts.block_max.as_millis();
                 let text = format!(
                     "Failed to allocate memory within the configured max blocking time {ms} ms."
                 );
@@ -186,7 +187,7 @@ impl<T: Send + 'static> Producer<T> {
                     full.record, full.limit
                 );
                 let code = ErrorCode::MessageTooLarge;
-                return Err((ClientError::Refused { code, message: Some(message) }, note));
+                return Err((ClientError::Rejected { code, message: Some(message) }, note));
             }
         }
         Ok(())
@@ -212,7 +213,7 @@ impl<T: Send + 'static> Producer<T> {
     /// # Errors
     /// What the coordinator says, or that it says nothing.
     pub async fn init_transactions(&mut self) -> Result<(), ClientError> {
-        let timeout = self.terms.transaction_timeout;
+        let timeout = self.opts.transaction_timeout;
         let Some(transaction) = &mut self.transaction else { return Err(no_transactions()) };
         let identity = transaction.coordinator.init(timeout).await?;
         transaction.identity = Some(identity);
@@ -229,7 +230,7 @@ impl<T: Send + 'static> Producer<T> {
         self.flush().await;
         let failure = self.shared.failure.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Some(failure) = failure else { return self.end_transaction().await };
-        // That aborts it, and gives a new epoch in which numbers begin anew.
+        // That aborts it, and gives a new epoch in which sequences restart.
         self.init_transactions().await?;
         Err(failure)
     }
@@ -256,7 +257,7 @@ fn no_transactions() -> ClientError {
     ClientError::Usage(text.to_owned())
 }
 
-fn gathering(read: Reader<'_>) -> Result<Terms, ClientError> {
+fn gathering(read: Reader<'_>) -> Result<BatchConfig, ClientError> {
     let codecs = [
         ("none", Codec::None),
         ("gzip", Codec::Gzip),
@@ -264,7 +265,7 @@ fn gathering(read: Reader<'_>) -> Result<Terms, ClientError> {
         ("lz4", Codec::Lz4),
         ("zstd", Codec::Zstd),
     ];
-    Ok(Terms {
+    Ok(BatchConfig {
         batch_bytes: read.get("batch.size", 16_384)?,
         request_bytes_max: read.get("max.request.size", 1_048_576)?,
         linger: read.ms("linger.ms", 5)?,
@@ -276,19 +277,19 @@ fn sending(read: Reader<'_>) -> Result<Sending, ClientError> {
     let acks = read.one_of("acks", &[("all", -1), ("-1", -1), ("0", 0), ("1", 1)], -1)?;
     let retries: u32 = read.get("retries", i32::MAX.unsigned_abs())?;
     let transactional_id = read.0.get("transactional.id").cloned();
-    let asked: Option<bool> = match read.0.contains_key("enable.idempotence") {
+    let requested: Option<bool> = match read.0.contains_key("enable.idempotence") {
         true => Some(read.flag("enable.idempotence", true)?),
         false => None,
     };
     let possible = acks == -1 && retries > 0;
-    if asked == Some(true) && !possible {
+    if requested == Some(true) && !possible {
         return Err(bad(
             "enable.idempotence",
             "true",
             "it requires acks=all and retries greater than 0",
         ));
     }
-    let idempotent = asked.unwrap_or(possible);
+    let idempotent = requested.unwrap_or(possible);
     if transactional_id.is_some() && !idempotent {
         let text = "Cannot set a transactional.id without also enabling idempotence.";
         return Err(ClientError::Usage(text.to_owned()));

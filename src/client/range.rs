@@ -17,7 +17,7 @@ use crate::{
     ClientError,
     admin::{
         Admin, AdminError,
-        partitions::{Answers, EARLIEST_LOCAL, TopicPartition, by_topic},
+        partitions::{EARLIEST_LOCAL, PartitionResults, TopicPartition, by_topic},
     },
     base::{ErrorCode, Offset, Uuid},
     fetched::{Part, Wanted},
@@ -107,13 +107,13 @@ impl Query {
         let mut replies = Vec::new();
         for topic in response.responses {
             // Old versions have names, new ones ids.
-            let asked = self.positions.iter().find(|(tp, at)| match topic.topic.as_str() {
+            let requested = self.positions.iter().find(|(tp, at)| match topic.topic.as_str() {
                 "" => at.topic_id == topic.topic_id,
                 name => tp.topic == name,
             });
-            let Some((asked, _)) = asked else { continue };
+            let Some((requested, _)) = requested else { continue };
             for data in topic.partitions {
-                let tp = TopicPartition::new(&asked.topic, data.partition_index);
+                let tp = TopicPartition::new(&requested.topic, data.partition_index);
                 replies.push((tp, data.error_code, Reply { data, throttle }));
             }
         }
@@ -137,20 +137,20 @@ pub trait Route {
     fn fetch(
         &mut self,
         query: &Query,
-    ) -> impl Future<Output = Result<Answers<Reply>, AdminError>> + Send;
+    ) -> impl Future<Output = Result<PartitionResults<Reply>, AdminError>> + Send;
 
     /// The first offsets that are not only in tiered storage.
     fn local_starts(
         &mut self,
         query: &Query,
-    ) -> impl Future<Output = Result<Answers<Offset>, AdminError>> + Send;
+    ) -> impl Future<Output = Result<PartitionResults<Offset>, AdminError>> + Send;
 }
 
 impl Route for Admin {
-    async fn fetch(&mut self, query: &Query) -> Result<Answers<Reply>, AdminError> {
+    async fn fetch(&mut self, query: &Query) -> Result<PartitionResults<Reply>, AdminError> {
         let all = query.partitions();
-        let asked = self.ask_leaders(&all, |led| query.request(led), |r| query.replies(r));
-        let replies = Box::pin(asked).await?;
+        let requested = self.call_leaders(&all, |led| query.request(led), |r| query.replies(r));
+        let replies = Box::pin(requested).await?;
 
         // A throttling broker holds the next request back, which would be reported as its silence.
         // `read` itself waits after a response without records.
@@ -161,7 +161,10 @@ impl Route for Admin {
         Ok(replies)
     }
 
-    async fn local_starts(&mut self, query: &Query) -> Result<Answers<Offset>, AdminError> {
+    async fn local_starts(
+        &mut self,
+        query: &Query,
+    ) -> Result<PartitionResults<Offset>, AdminError> {
         Box::pin(self.offsets(&query.partitions(), EARLIEST_LOCAL)).await
     }
 }
@@ -253,13 +256,13 @@ impl From<ReadError> for AdminError {
     fn from(error: ReadError) -> Self {
         let message = Some(error.to_string());
         let code = match error.cause {
-            Cause::Failed(Self::Refused { code, .. }) => code,
+            Cause::Failed(Self::Rejected { code, .. }) => code,
             Cause::Failed(other) => return other,
             Cause::Truncated(_) => ErrorCode::OffsetOutOfRange,
             Cause::Corrupt(_) => ErrorCode::CorruptMessage,
             Cause::Throttled | Cause::Tiered | Cause::Empty => ErrorCode::RequestTimedOut,
         };
-        Self::Refused { code, message }
+        Self::Rejected { code, message }
     }
 }
 

@@ -35,21 +35,21 @@ use crate::{
 /// Up to this version partitions are added to a transaction by a request of their own.
 const PRODUCE_OLD_TRANSACTIONS: i16 = 11;
 
-/// What became of a batch: where its first record is (-1 if the cluster does not tell), or why it was
-/// not taken.
+/// What became of a batch: where its first record is (-1 if the cluster does not report it), or why
+/// it was not taken.
 #[derive(Debug)]
 pub struct Delivery<'a> {
     pub partition: &'a Partition,
     pub base_offset: Result<i64, &'a ClientError>,
 }
 
-/// Told of each batch, with what was given for its records.
+/// Notified of each batch, with what was given for its records.
 pub(super) type Listener<T> = Box<dyn Fn(Delivery<'_>, Vec<T>) + Send + Sync>;
 
 /// How sending is done.
 #[derive(Debug, Clone)]
 pub(super) struct Sending {
-    /// 0: nobody answers; 1: the leader; -1: all replicas in sync.
+    /// 0: no response; 1: the leader; -1: all replicas in sync.
     pub(super) acks: i16,
     pub(super) retries: u32,
     pub(super) idempotent: bool,
@@ -128,7 +128,7 @@ impl<T> Shared<T> {
         }
     }
 
-    /// Tells the caller what became of a batch, and makes room.
+    /// Reports a batch's result to the caller, and frees its space.
     pub(super) fn finish(
         &self,
         partition: &Partition,
@@ -139,7 +139,7 @@ impl<T> Shared<T> {
             self.count_failed(&partition.0, batch.notes.len());
         }
         (self.listener)(Delivery { partition, base_offset }, batch.notes);
-        self.with(Batches::told);
+        self.with(Batches::mark_reported);
         self.done.notify_waiters();
     }
 
@@ -150,7 +150,7 @@ impl<T> Shared<T> {
         drop(failure);
         self.with(|all| all.done(partition, batch.size(), true));
         if self.sending.idempotent && self.sending.transactional_id.is_none() {
-            // Its numbers may be missing from the log: the next ones begin anew.
+            // Its sequences may be missing from the log: the next ones restart.
             self.set_identity(None);
         }
         self.finish(partition, batch, Err(error));
@@ -207,16 +207,16 @@ pub(super) async fn run<T: Send + 'static>(shared: Arc<Shared<T>>) {
     }
 }
 
-/// Asks for an id of the producer, by which the cluster knows records that come twice.
+/// Requests a producer id, by which the cluster detects duplicates.
 async fn identify<T>(shared: &Shared<T>) {
     let request = InitProducerIdRequest {
         transaction_timeout_ms: i32::MAX,
         ..InitProducerIdRequest::default()
     };
-    let failed = match shared.cluster.ask_any(&request).await {
-        Ok(answer) => match ClientError::check(answer.error_code, None) {
+    let failed = match shared.cluster.call_any(&request).await {
+        Ok(response) => match ClientError::check(response.error_code, None) {
             Ok(()) => {
-                let (id, epoch) = (answer.producer_id, answer.producer_epoch);
+                let (id, epoch) = (response.producer_id, response.producer_epoch);
                 shared.set_identity(Some(Identity { id, epoch, transactional: false }));
                 return;
             }
@@ -258,7 +258,7 @@ async fn request<T>(
     open: Option<Connection>,
     mut parts: Vec<(Partition, Batch<T>)>,
 ) -> (i32, Option<Connection>) {
-    let asked = async {
+    let query = async {
         let mut connection = match open {
             Some(connection) => connection,
             None => shared.cluster.connect(node).await?,
@@ -271,15 +271,15 @@ async fn request<T>(
             i16::MAX
         };
         if shared.sending.acks == 0 {
-            connection.tell(&request, max).await?;
+            connection.send_one_way(&request, max).await?;
             return Ok((connection, None));
         }
-        let answer = connection.ask_up_to(&request, max).await?;
-        shared.metrics().record(sensors::PRODUCE_THROTTLE, answer.throttle_time_ms.into());
-        Ok((connection, Some(answer)))
+        let response = connection.call_up_to(&request, max).await?;
+        shared.metrics().record(sensors::PRODUCE_THROTTLE, response.throttle_time_ms.into());
+        Ok((connection, Some(response)))
     };
-    let asked: Result<_, ClientError> = asked.await;
-    let (connection, answers) = match asked {
+    let query: Result<_, ClientError> = query.await;
+    let (connection, responses) = match query {
         Ok((connection, None)) => {
             for (partition, batch) in parts {
                 shared.with(|all| all.done(&partition, batch.size(), false));
@@ -287,8 +287,8 @@ async fn request<T>(
             }
             return (node, Some(connection));
         }
-        Ok((connection, Some(answer))) => {
-            let answers = answer.responses.into_iter().flat_map(|topic| {
+        Ok((connection, Some(response))) => {
+            let responses = response.responses.into_iter().flat_map(|topic| {
                 let name: Option<Arc<str>> = if topic.name.is_empty() {
                     shared.cluster.name_of(topic.topic_id)
                 } else {
@@ -297,19 +297,19 @@ async fn request<T>(
                 let of = move |p: PartitionProduceResponse| Some(((name.clone()?, p.index), p));
                 topic.partition_responses.into_iter().filter_map(of).collect::<Vec<_>>()
             });
-            (Some(connection), Ok(answers.collect::<BTreeMap<_, _>>()))
+            (Some(connection), Ok(responses.collect::<BTreeMap<_, _>>()))
         }
         Err(e) => (None, Err(e)),
     };
     let mut moved = BTreeSet::new();
     for (partition, batch) in parts {
-        let result = match &answers {
+        let result = match &responses {
             Err(e) => Err(e.clone()),
-            Ok(answers) => match answers.get(&partition) {
+            Ok(responses) => match responses.get(&partition) {
                 None => Err(ClientError::Network(format!(
                     "the response of node {node} is missing a partition"
                 ))),
-                Some(answer) => verdict(answer),
+                Some(response) => verdict(response),
             },
         };
         if result.as_ref().is_err_and(ClientError::is_retriable) {
@@ -359,12 +359,12 @@ fn produce_request<T>(shared: &Shared<T>, parts: &mut [(Partition, Batch<T>)]) -
 }
 
 /// The offset of the first record, or why there is none.
-fn verdict(answer: &PartitionProduceResponse) -> Result<i64, ClientError> {
-    match answer.error_code {
-        ErrorCode::None => Ok(answer.base_offset),
-        // An earlier attempt was taken, and its answer lost.
+fn verdict(response: &PartitionProduceResponse) -> Result<i64, ClientError> {
+    match response.error_code {
+        ErrorCode::None => Ok(response.base_offset),
+        // An earlier attempt was taken, and its response lost.
         ErrorCode::DuplicateSequenceNumber => Ok(-1),
-        code => Err(ClientError::Refused { code, message: answer.error_message.clone() }),
+        code => Err(ClientError::Rejected { code, message: response.error_message.clone() }),
     }
 }
 

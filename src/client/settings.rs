@@ -87,7 +87,7 @@ impl Common {
     /// `kind` is the prefix of the client's metric groups.
     ///
     /// # Errors
-    /// `Usage`: a value is none, or asks for what is not there yet.
+    /// `Usage`: a value is invalid, or needs an unimplemented feature.
     pub(super) fn new(properties: &Properties, kind: &'static str) -> Result<Self, ClientError> {
         let read = Reader(properties);
         let buffer: i64 = read.get("receive.buffer.bytes", -1)?;
@@ -130,7 +130,7 @@ mod tests {
             read.get("b", 7).unwrap_err().to_string().contains("value soon for configuration b")
         );
         assert_eq!(read.one_of("c", &[("all", -1), ("1", 1)], 0), Ok(-1));
-        let told = read.one_of("b", &[("all", -1), ("1", 1)], 0).unwrap_err().to_string();
-        assert!(told.ends_with("String must be one of: all, 1"), "{told}");
+        let error = read.one_of("b", &[("all", -1), ("1", 1)], 0).unwrap_err().to_string();
+        assert!(error.ends_with("String must be one of: all, 1"), "{error}");
     }
 }

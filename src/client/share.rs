@@ -134,7 +134,7 @@ pub struct ShareConsumer {
     /// 0 before it has joined.
     epoch: i32,
     heartbeat: Instant,
-    /// How long a member that has no partitions waits before it asks again; longer each time.
+    /// How long a member that has no partitions waits before it retries; longer each time.
     soon: Duration,
     coordinator: Option<Connection>,
     assigned: BTreeSet<(Uuid, i32)>,
@@ -144,11 +144,11 @@ pub struct ShareConsumer {
     failure: Option<ClientError>,
     /// Why some assigned partitions are in no session, and when they are tried again.
     skipped: Option<(ClientError, Instant)>,
-    terms: Terms,
+    opts: ShareFetchConfig,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Terms {
+struct ShareFetchConfig {
     wait: Duration,
     min_bytes: i32,
     max_bytes: i32,
@@ -177,7 +177,7 @@ impl ShareConsumer {
             verdicts: Verdicts::new(),
             failure: None,
             skipped: None,
-            terms: Terms {
+            opts: ShareFetchConfig {
                 wait: read.ms("fetch.max.wait.ms", 500)?,
                 min_bytes: read.get("fetch.min.bytes", 1)?,
                 max_bytes: read.get("fetch.max.bytes", 52_428_800)?,
@@ -187,7 +187,8 @@ impl ShareConsumer {
         })
     }
 
-    /// Acquires records, and tells the leaders what became of earlier ones. Waits `wait`, or a little more.
+    /// Acquires records, and acknowledges earlier ones to the leaders. Waits `wait`, or a little
+    /// more.
     ///
     /// # Errors
     /// What cannot get better.
@@ -243,7 +244,7 @@ impl ShareConsumer {
         }
         let leaders: Vec<i32> = self.sessions.keys().copied().collect();
         let share = u32::try_from(leaders.len()).unwrap_or(u32::MAX);
-        let wait = self.terms.wait.min(left) / share.max(1);
+        let wait = self.opts.wait.min(left) / share.max(1);
         let mut out = Vec::new();
         for node in leaders {
             // Who has records is not kept waiting by who has none.
@@ -267,8 +268,8 @@ impl ShareConsumer {
             Some(open) => open,
             None => self.cluster.connect_coordinator(KeyType::Group, &self.group).await?,
         };
-        let answer = open.ask(&request).await?;
-        match answer.error_code {
+        let response = open.call(&request).await?;
+        match response.error_code {
             ErrorCode::None => self.coordinator = Some(open),
             ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch => {
                 self.epoch = 0;
@@ -277,12 +278,12 @@ impl ShareConsumer {
                 self.verdicts.clear();
                 return Ok(());
             }
-            code => return ClientError::check(code, answer.error_message),
+            code => return ClientError::check(code, response.error_message),
         }
-        self.epoch = answer.member_epoch;
-        let interval = u64::try_from(answer.heartbeat_interval_ms).unwrap_or(5000);
+        self.epoch = response.member_epoch;
+        let interval = u64::try_from(response.heartbeat_interval_ms).unwrap_or(5000);
         let interval = Duration::from_millis(interval);
-        if let Some(assignment) = answer.assignment {
+        if let Some(assignment) = response.assignment {
             let parts = assignment.topic_partitions.into_iter();
             let parts = parts.flat_map(|t| t.partitions.into_iter().map(move |p| (t.topic_id, p)));
             let assigned: BTreeSet<(Uuid, i32)> = parts.collect();
@@ -291,7 +292,7 @@ impl ShareConsumer {
                 (self.assigned, self.skipped) = (assigned, None);
             }
         }
-        // The coordinator makes partitions ready for the group after it has answered.
+        // The coordinator makes partitions ready for the group after it has responded.
         self.soon = (self.soon * 2).min(interval);
         let wait = if self.assigned.is_empty() { self.soon } else { interval };
         self.heartbeat = Instant::now() + wait;
@@ -347,22 +348,22 @@ impl ShareConsumer {
             member_id: Some(self.member.clone()),
             share_session_epoch: session.epoch,
             max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: self.terms.min_bytes,
-            max_bytes: self.terms.max_bytes,
-            max_records: self.terms.max_records,
-            batch_size: self.terms.max_records,
+            min_bytes: self.opts.min_bytes,
+            max_bytes: self.opts.max_bytes,
+            max_records: self.opts.max_records,
+            batch_size: self.opts.max_records,
             topics: topics
                 .map(|(topic_id, partitions)| ShareFetchTopic { topic_id, partitions })
                 .collect(),
             ..ShareFetchRequest::default()
         };
-        let answer = session.open.ask(&request).await?;
-        ClientError::check(answer.error_code, answer.error_message)?;
+        let response = session.open.call(&request).await?;
+        ClientError::check(response.error_code, response.error_message)?;
         let measured = &self.cluster.common.metrics;
-        measured.record(sensors::FETCH_THROTTLE, answer.throttle_time_ms.into());
+        measured.record(sensors::FETCH_THROTTLE, response.throttle_time_ms.into());
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         let mut out = Vec::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             let Some(name) = self.cluster.name_of(topic.topic_id) else { continue };
             for data in topic.partitions {
                 ClientError::check(data.error_code, data.error_message.clone())?;
@@ -371,7 +372,7 @@ impl ShareConsumer {
                     data.acknowledge_error_message.clone(),
                 ));
                 let of = (topic.topic_id, data.partition_index);
-                let found = acquired((name.clone(), of.1), data, self.terms.check_crcs)?;
+                let found = acquired((name.clone(), of.1), data, self.opts.check_crcs)?;
                 let Some(found) = found else { continue };
                 // The caller meets the error of a record that cannot be decoded.
                 let gaps = found.gaps().unwrap_or_default();
@@ -429,7 +430,7 @@ impl ShareConsumer {
                 ..ShareAcknowledgeRequest::default()
             };
             if session.epoch > 0 {
-                let done = session.open.ask(&request).await.and_then(|response| {
+                let done = session.open.call(&request).await.and_then(|response| {
                     ClientError::check(response.error_code, response.error_message)?;
                     let mut all = response.responses.into_iter().flat_map(|topic| topic.partitions);
                     all.try_for_each(|p| ClientError::check(p.error_code, p.error_message))
@@ -443,7 +444,7 @@ impl ShareConsumer {
         outcome
     }
 
-    /// Tells what became of the last records, and leaves the group.
+    /// Acknowledges the last records, and leaves the group.
     ///
     /// # Errors
     /// An acknowledgement failed, so its records will be delivered again.

@@ -37,7 +37,7 @@ pub(super) struct Coordinator {
 }
 
 impl Coordinator {
-    /// `timeout`: how long each question may take.
+    /// `timeout`: how long each request may take.
     pub(super) fn new(cluster: Cluster, id: String, timeout: Duration) -> Self {
         Self { cluster, id, timeout, open: None }
     }
@@ -45,7 +45,7 @@ impl Coordinator {
     /// Ends what an earlier producer of this id left open, and fences it.
     ///
     /// # Errors
-    /// `TimedOut`, `Refused`.
+    /// `TimedOut`, `Rejected`.
     pub(super) async fn init(
         &mut self,
         transaction_timeout: Duration,
@@ -56,15 +56,15 @@ impl Coordinator {
             transaction_timeout_ms: ms,
             ..InitProducerIdRequest::default()
         };
-        let answer = self.ask(&request, i16::MAX, |answer| answer.error_code).await?;
-        let (id, epoch) = (answer.producer_id, answer.producer_epoch);
+        let response = self.call(&request, i16::MAX, |response| response.error_code).await?;
+        let (id, epoch) = (response.producer_id, response.producer_epoch);
         Ok(Identity { id, epoch, transactional: true })
     }
 
     /// Makes `partition` part of the open transaction.
     ///
     /// # Errors
-    /// `TimedOut`, `Refused`.
+    /// `TimedOut`, `Rejected`.
     pub(super) async fn add(
         &mut self,
         who: Identity,
@@ -78,8 +78,8 @@ impl Coordinator {
             v3_and_below_topics: vec![AddPartitionsToTxnTopic { name, partitions }],
             ..AddPartitionsToTxnRequest::default()
         };
-        self.ask(&request, ADD_PARTITIONS_MAX, |answer| {
-            let topics = answer.results_by_topic_v3_and_below.iter();
+        self.call(&request, ADD_PARTITIONS_MAX, |response| {
+            let topics = response.results_by_topic_v3_and_below.iter();
             let mut all = topics.flat_map(|t| &t.results_by_partition);
             all.next().map_or(ErrorCode::None, |p| p.partition_error_code)
         })
@@ -90,7 +90,7 @@ impl Coordinator {
     /// Commits the open transaction.
     ///
     /// # Errors
-    /// `TimedOut`, `Refused`.
+    /// `TimedOut`, `Rejected`.
     pub(super) async fn commit(&mut self, who: Identity) -> Result<(), ClientError> {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
@@ -98,11 +98,11 @@ impl Coordinator {
             producer_epoch: who.epoch,
             committed: true,
         };
-        self.ask(&request, END_MAX, |answer| answer.error_code).await.map(|_| ())
+        self.call(&request, END_MAX, |response| response.error_code).await.map(|_| ())
     }
 
-    /// Asks the coordinator until it says yes, no, or nothing for too long.
-    async fn ask<R: Request>(
+    /// Calls the coordinator until the request succeeds, fails or times out.
+    async fn call<R: Request>(
         &mut self,
         request: &R,
         max: i16,
@@ -114,14 +114,14 @@ impl Coordinator {
         let mut backoff = Backoff::new(wait * 2, self.cluster.common.retry_backoff);
         loop {
             let last = match self.attempt(request, max).await {
-                Ok(answer) => match ClientError::check(code(&answer), None) {
-                    Ok(()) => return Ok(answer),
+                Ok(response) => match ClientError::check(code(&response), None) {
+                    Ok(()) => return Ok(response),
                     Err(e) => e,
                 },
                 Err(e) => e,
             };
             let busy = ErrorCode::ConcurrentTransactions;
-            if !matches!(&last, ClientError::Refused { code, .. } if *code == busy) {
+            if !matches!(&last, ClientError::Rejected { code, .. } if *code == busy) {
                 if !last.is_retriable() {
                     return Err(last);
                 }
@@ -145,8 +145,8 @@ impl Coordinator {
             Some(open) => open,
             None => self.cluster.connect_coordinator(KeyType::Transaction, &self.id).await?,
         };
-        let answer = open.ask_up_to(request, max).await?;
+        let response = open.call_up_to(request, max).await?;
         self.open = Some(open);
-        Ok(answer)
+        Ok(response)
     }
 }

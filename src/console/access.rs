@@ -126,7 +126,7 @@ pub(super) async fn users(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query)
 pub(super) async fn quotas(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) -> Shown {
     viewer.require(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER)?;
     let (find, request) = (query.get("find"), DescribeClientQuotasRequest::default());
-    let response = cluster.local()?.ask(&request, |r| r.error_code).await?;
+    let response = cluster.local()?.call(&request, |r| r.error_code).await?;
     AdminError::check(response.error_code, response.error_message)?;
     let mut entries = response.entries.unwrap_or_default();
     let names = |entry: &QuotaEntry| entry.entity.iter().map(|e| e.entity_name.clone()).collect();

@@ -69,7 +69,7 @@ pub(super) async fn streams_group(
     let request =
         StreamsGroupDescribeRequest { group_ids: vec![id.to_owned()], ..Default::default() };
     let group = cluster
-        .ask(coordinator, &request)
+        .call(coordinator, &request)
         .await
         .ok()?
         .groups
@@ -91,7 +91,7 @@ pub(super) async fn add_uncommitted(cluster: &Cluster<'_>, groups: &mut [Group])
         groups,
         ..Default::default()
     });
-    for group in cluster.ask_each(classic).await.into_iter().flat_map(|(_, r)| r.groups) {
+    for group in cluster.call_each(classic).await.into_iter().flat_map(|(_, r)| r.groups) {
         // During a rebalance the assignment is not known.
         if group.error_code == ErrorCode::None && ["Stable", "Empty"].contains(&&*group.group_state)
         {
@@ -111,7 +111,7 @@ pub(super) async fn add_uncommitted(cluster: &Cluster<'_>, groups: &mut [Group])
         ..Default::default()
     }) {
         for group in cluster
-            .ask(id, &request)
+            .call(id, &request)
             .await
             .into_iter()
             .flat_map(|r| r.groups)
@@ -133,7 +133,7 @@ pub(super) async fn add_uncommitted(cluster: &Cluster<'_>, groups: &mut [Group])
         ..Default::default()
     }) {
         for group in cluster
-            .ask(id, &request)
+            .call(id, &request)
             .await
             .into_iter()
             .flat_map(|r| r.groups)

@@ -77,7 +77,7 @@ impl Page {
             return Err(AdminError::usage(format!("Broker {id} does not exist.")));
         };
         let mut admin = cluster.connect(broker.broker_id).await?;
-        let dirs = if viewer.sees_cluster() {
+        let dirs = if viewer.can_see_cluster() {
             log_dirs(cluster, broker.broker_id).await?
         } else {
             Vec::new()
@@ -103,7 +103,7 @@ impl Page {
         let content = html! {
             (figures([("Address", address), ("Rack", html! { (rack) })]))
             h2 { "Log directories" }
-            @if viewer.sees_cluster() { (whole_table(columns, rows)) }
+            @if viewer.can_see_cluster() { (whole_table(columns, rows)) }
             @else { (needs("Describe on the cluster")) }
             h2 { "Settings" }
             (configs)
@@ -116,9 +116,9 @@ async fn log_dirs(
     cluster: &Cluster<'_>,
     id: i32,
 ) -> Result<Vec<DescribeLogDirsResult>, AdminError> {
-    let answer = cluster.ask(id, &DescribeLogDirsRequest { topics: None }).await?;
-    AdminError::check(answer.error_code, None)?;
-    Ok(answer.results)
+    let response = cluster.call(id, &DescribeLogDirsRequest { topics: None }).await?;
+    AdminError::check(response.error_code, None)?;
+    Ok(response.results)
 }
 
 /// Settings with where each value comes from; those that nobody made are folded away.

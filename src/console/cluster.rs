@@ -54,7 +54,7 @@ pub(super) struct Cluster<'a> {
     pub(super) id: String,
     /// Including the fenced ones.
     pub(super) brokers: Vec<DescribeClusterBroker>,
-    is_patient: bool,
+    may_wait: bool,
     state: Mutex<State>,
 }
 
@@ -84,14 +84,14 @@ impl<'a> Cluster<'a> {
         Ok(cluster)
     }
 
-    async fn describe(page: &'a Page, is_patient: bool) -> Result<Self, AdminError> {
+    async fn describe(page: &'a Page, may_wait: bool) -> Result<Self, AdminError> {
         let mut admin = page.admin()?;
         let mut cluster = admin.describe_cluster(true).await?;
         page.cluster_id.get_or_init(|| cluster.cluster_id.clone());
         cluster.brokers.sort_by_key(|broker| broker.broker_id);
         let state = State { idle: BTreeMap::from([(None, vec![admin])]), ..State::default() };
         let (id, brokers) = (cluster.cluster_id, cluster.brokers);
-        Ok(Self { page, id, brokers, is_patient, state: Mutex::new(state) })
+        Ok(Self { page, id, brokers, may_wait, state: Mutex::new(state) })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -175,7 +175,7 @@ impl<'a> Cluster<'a> {
         let (host, port) = address(broker)?;
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         let mut admin = self.page.admin_at(format!("{host}:{port}"), 0)?;
-        let is_suspect = !self.is_patient && self.page.lock_suspects().contains(&id);
+        let is_suspect = !self.may_wait && self.page.lock_suspects().contains(&id);
         let limit = if is_suspect { RECONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
         match admin.steps().within(limit, Box::pin(admin.versions())).await {
             Ok(Ok(_)) => {
@@ -190,13 +190,13 @@ impl<'a> Cluster<'a> {
     }
 
     /// Sends one request to broker `id`. Errors in the response are the caller's.
-    pub(super) async fn ask<R: Request>(
+    pub(super) async fn call<R: Request>(
         &self,
         id: i32,
         request: &R,
     ) -> Result<R::Response, AdminError> {
         let mut admin = self.connect(id).await?;
-        match timeout(REQUEST_TIMEOUT, admin.ask(request, |_| ErrorCode::None)).await {
+        match timeout(REQUEST_TIMEOUT, admin.call(request, |_| ErrorCode::None)).await {
             Ok(Err(AdminError::NoNode { last, .. })) => Err(self.fail(id, last)),
             Err(_) => Err(self.fail(id, "timed out".to_owned())),
             Ok(result) => {
@@ -207,13 +207,13 @@ impl<'a> Cluster<'a> {
     }
 
     /// The responses of those brokers that give one.
-    pub(super) async fn ask_each<R: Request>(
+    pub(super) async fn call_each<R: Request>(
         &self,
         requests: Vec<(i32, R)>,
     ) -> Vec<(i32, R::Response)> {
         let mut calls = Vec::new();
         for (id, request) in requests {
-            calls.push(async move { (id, self.ask(id, &request).await) });
+            calls.push(async move { (id, self.call(id, &request).await) });
         }
         let mut responses = Vec::new();
         for (id, result) in join_all(calls).await {
@@ -226,7 +226,7 @@ impl<'a> Cluster<'a> {
         responses
     }
 
-    /// A client of this node, which answers from its own metadata.
+    /// A client of this node, which responds from its own metadata.
     pub(super) fn local(&self) -> Result<Admin, AdminError> {
         self.take_idle(None).map_or_else(|| self.page.admin(), Ok)
     }
@@ -249,7 +249,7 @@ impl<'a> Cluster<'a> {
         let (mut admin, mut leaders) = (self.local()?, Leaders::new());
         let mut request = DescribeTopicPartitionsRequest::default();
         loop {
-            let response = admin.ask(&request, |_| ErrorCode::None).await?;
+            let response = admin.call(&request, |_| ErrorCode::None).await?;
             for topic in response.topics {
                 for p in topic.partitions {
                     let tp = TopicPartition::new(
@@ -290,7 +290,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The responses of all coordinators. One that is offline or loading is a gap of the page.
-    pub(super) async fn ask_coordinators<R: Listing>(
+    pub(super) async fn call_coordinators<R: Listing>(
         &self,
     ) -> Result<Vec<(i32, R::Response)>, AdminError> {
         let topics = self.topics(Some(&BTreeSet::from([R::TOPIC]))).await?;
@@ -299,7 +299,7 @@ impl<'a> Cluster<'a> {
         }
 
         let requests: Vec<(i32, R)> = self.unfenced().map(|id| (id, R::default())).collect();
-        let responses = self.ask_each(requests).await;
+        let responses = self.call_each(requests).await;
         for (id, response) in &responses {
             let code = R::error(response);
             if code != ErrorCode::None {
@@ -358,7 +358,7 @@ impl<'a> Cluster<'a> {
         let requests = self.unfenced().filter_map(request).collect();
 
         let mut reports = Reports::default();
-        for (id, response) in self.ask_each(requests).await {
+        for (id, response) in self.call_each(requests).await {
             let topics = response.topics.into_iter().map(|topic| {
                 let known =
                     topic.partitions.into_iter().filter(|p| p.error_code == ErrorCode::None);
@@ -385,7 +385,7 @@ impl<'a> Cluster<'a> {
         let requests = self.unfenced().filter_map(request).collect();
 
         let mut reports = Reports::default();
-        for (id, response) in self.ask_each(requests).await {
+        for (id, response) in self.call_each(requests).await {
             let topics = response.results.into_iter().flat_map(|dir| dir.topics).map(|topic| {
                 let current = topic.partitions.into_iter().filter(|p| !p.is_future_key);
                 (topic.name, current.map(|p| (p.partition_index, p.partition_size)).collect())
@@ -417,5 +417,5 @@ pub(super) fn leaders<'a>(topics: impl IntoIterator<Item = &'a MetadataResponseT
 
 /// An error that an outage causes, and that ends with it.
 pub(super) fn unavailable(message: String) -> AdminError {
-    AdminError::Refused { code: ErrorCode::BrokerNotAvailable, message: Some(message) }
+    AdminError::Rejected { code: ErrorCode::BrokerNotAvailable, message: Some(message) }
 }

@@ -4,7 +4,7 @@ use tokio::time::timeout;
 use vltava_search::export::Format;
 
 use crate::{
-    Answer, PAGE_TIMEOUT, Page, Viewer,
+    PAGE_TIMEOUT, Page, PageResponse, Viewer,
     admin::AdminError,
     cluster::{Cluster, unavailable},
     explain,
@@ -31,7 +31,7 @@ impl Download {
     ///
     /// # Errors
     /// The page that says why there is no file.
-    pub async fn open(page: &Page, viewer: &Viewer, query: &str) -> Result<Self, Answer> {
+    pub async fn open(page: &Page, viewer: &Viewer, query: &str) -> Result<Self, PageResponse> {
         let query = Query::parse(query);
         let late = |_| Err(unavailable("The brokers did not respond in time.".to_owned()));
         let begun = timeout(PAGE_TIMEOUT, Box::pin(Self::begin(page, viewer, &query))).await;

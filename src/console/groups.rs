@@ -29,7 +29,9 @@ use crate::{
 pub(super) async fn groups(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) -> Shown {
     let find = query.get("find");
     let mut groups = list_groups(cluster).await?;
-    groups.retain(|g| query.finds(&g.id) && (viewer.sees_cluster() || viewer.sees_group(&g.id)));
+    groups.retain(|g| {
+        query.finds(&g.id) && (viewer.can_see_cluster() || viewer.can_see_group(&g.id))
+    });
 
     // All groups are measured only if the order depends on it.
     let mut table = Table::new(GROUP_COLUMNS);
@@ -62,7 +64,7 @@ impl Page {
     ) -> Result<(Group, Markup), AdminError> {
         let mut groups = [group];
         add_positions(cluster, &mut groups).await;
-        groups[0].positions.retain(|tp, _| viewer.sees_topic(&tp.topic));
+        groups[0].positions.retain(|tp, _| viewer.can_see_topic(&tp.topic));
         measure(cluster, &mut groups).await?;
         let ([group], now) = (groups, now_ms());
         if !group.is_complete {

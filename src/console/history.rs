@@ -97,7 +97,7 @@ impl History {
     /// A lag that includes a hidden topic would reveal that topic's traffic.
     fn shows_lag(&self, viewer: &Viewer, group: &str) -> bool {
         let mut topics = self.group_topics.get(group).into_iter().flat_map(BTreeMap::keys);
-        viewer.sees_group(group) && topics.all(|topic| viewer.sees_topic(topic))
+        viewer.can_see_group(group) && topics.all(|topic| viewer.can_see_topic(topic))
     }
 
     /// Records a second that came into the topics that `viewer` may describe.
@@ -107,7 +107,7 @@ impl History {
         }
         let mut sums: BTreeMap<i64, Total> =
             self.total.iter().map(|(at, _)| (*at, Total::default())).collect();
-        let visible = self.rates.iter().filter(|(topic, _)| viewer.sees_topic(topic));
+        let visible = self.rates.iter().filter(|(topic, _)| viewer.can_see_topic(topic));
         for (at, rate) in visible.flat_map(|(_, points)| points) {
             sums.entry(*at).and_modify(|sum| *sum = *sum + *rate);
         }

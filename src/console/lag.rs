@@ -91,8 +91,8 @@ impl Group {
 
     /// A lag that includes a hidden topic would reveal that topic's traffic.
     pub(super) fn hide_lag_unless_visible(&mut self, viewer: &Viewer) {
-        if !(viewer.sees_group(&self.id)
-            && self.positions.keys().all(|tp| viewer.sees_topic(&tp.topic)))
+        if !(viewer.can_see_group(&self.id)
+            && self.positions.keys().all(|tp| viewer.can_see_topic(&tp.topic)))
         {
             (self.positions, self.is_complete) = (BTreeMap::new(), true);
         }
@@ -102,7 +102,7 @@ impl Group {
 /// The groups of all brokers that respond, by name, without positions.
 pub(super) async fn list_groups(cluster: &Cluster<'_>) -> Result<Vec<Group>, AdminError> {
     let mut groups = BTreeMap::new();
-    for (coordinator, response) in cluster.ask_coordinators::<ListGroupsRequest>().await? {
+    for (coordinator, response) in cluster.call_coordinators::<ListGroupsRequest>().await? {
         for listed in response.groups {
             let (id, kind, state) =
                 (listed.group_id, type_name(&listed.group_type), listed.group_state);
@@ -118,7 +118,7 @@ pub(super) async fn visible_groups(
     viewer: &Viewer,
 ) -> Result<Vec<Group>, AdminError> {
     let mut groups = list_groups(cluster).await?;
-    groups.retain(|group| viewer.sees_group(&group.id));
+    groups.retain(|group| viewer.can_see_group(&group.id));
     if groups.len() > GROUPS_MAX {
         let text = format!("it covers only the first {GROUPS_MAX} of {} groups", groups.len());
         cluster.add_gap(Gap::Other(text));
@@ -143,8 +143,8 @@ pub(super) async fn add_positions(cluster: &Cluster<'_>, groups: &mut [Group]) {
         }
     }
     let (plain, share) = tokio::join!(
-        cluster.ask_each(plain.into_iter().collect()),
-        cluster.ask_each(share.into_iter().collect())
+        cluster.call_each(plain.into_iter().collect()),
+        cluster.call_each(share.into_iter().collect())
     );
     let mut by_id: BTreeMap<_, _> = groups.iter_mut().map(|g| (g.id.clone(), g)).collect();
     let mut add = |id: &str, code, rows: Vec<(TopicPartition, ErrorCode, Position)>| {

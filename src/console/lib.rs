@@ -1,4 +1,4 @@
-//! The page: the cluster in a browser. It asks as any client does, logged in as the
+//! The web console: the cluster in a browser. It is an ordinary client, authenticated as the
 //! broker, so that every node can show all of the cluster; [`Viewer`] limits that to a user's ACLs.
 //!
 //! * [`layout`]: frame, style, what all views share; [`total`]: sums with unknown parts.
@@ -120,7 +120,7 @@ impl fmt::Debug for Page {
 
 /// What a browser gets.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct PageResponse {
     /// The HTTP status.
     pub status: u16,
     /// Its Content-Type.
@@ -129,7 +129,7 @@ pub struct Answer {
     pub body: String,
 }
 
-/// What a browser may do with every answer: load the style, the icon, the scripts and pages from
+/// What a browser may do with every response: load the style, the icon, the scripts and pages from
 /// here, and nothing else from anywhere.
 pub const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; \
      script-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
@@ -139,8 +139,8 @@ pub const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self';
 type Shown = Result<Document, AdminError>;
 
 impl Page {
-    /// The page of the cluster that `bootstrap` (`host:port`, …) is of. `reasons` tells why a group
-    /// rebalanced, as far as this node knows.
+    /// The page of the cluster that `bootstrap` (`host:port`, …) is of. `reasons` returns why a
+    /// group rebalanced, as far as this node knows.
     #[must_use]
     pub fn new(
         bootstrap: String,
@@ -193,15 +193,15 @@ impl Page {
         Self { registry, own_registry, ..self }
     }
 
-    /// The same, logging in where it asks.
+    /// The same, authenticating its requests.
     #[must_use]
     pub fn coming_in(self, credentials: Credentials) -> Self {
         Self { credentials, ..self }
     }
 
-    /// The answer to GET `path`, with what follows the question mark. It has only what `viewer`
+    /// The response to GET `path`, with its query string. It has only what `viewer`
     /// may see.
-    pub async fn answer(&self, viewer: &Viewer, path: &str, query: &str) -> Answer {
+    pub async fn respond(&self, viewer: &Viewer, path: &str, query: &str) -> PageResponse {
         if let Some(file) = asset(path) {
             return file;
         }
@@ -225,7 +225,7 @@ impl Page {
         self.render(viewer, document)
     }
 
-    fn render(&self, viewer: &Viewer, mut document: Document) -> Answer {
+    fn render(&self, viewer: &Viewer, mut document: Document) -> PageResponse {
         let id = self.cluster_id.get().map_or("with an unknown id", String::as_str);
         document.cluster = Some(format!("{id} at {}", self.bootstrap));
         document.cluster_name.clone_from(&self.name);
@@ -307,7 +307,7 @@ fn explain(error: &AdminError) -> Document {
 
 /// The static file at `path`, which needs no sign-in.
 #[must_use]
-pub fn asset(path: &str) -> Option<Answer> {
+pub fn asset(path: &str) -> Option<PageResponse> {
     let (content_type, text) = match path {
         "/style.css" => ("text/css; charset=utf-8", layout::STYLE),
         "/icon.svg" => ("image/svg+xml", layout::ICON),
@@ -315,13 +315,13 @@ pub fn asset(path: &str) -> Option<Answer> {
         "/records.js" => ("text/javascript; charset=utf-8", include_str!("records/records.js")),
         _ => return None,
     };
-    Some(Answer { status: 200, content_type, body: text.to_owned() })
+    Some(PageResponse { status: 200, content_type, body: text.to_owned() })
 }
 
 /// A document. Our own markup has no character that is obeyed: those that are found came from users.
-fn html(status: u16, markup: Markup) -> Answer {
+fn html(status: u16, markup: Markup) -> PageResponse {
     let body = harmless(&markup.into_string()).into_owned();
-    Answer { status, content_type: "text/html; charset=utf-8", body }
+    PageResponse { status, content_type: "text/html; charset=utf-8", body }
 }
 
 #[cfg(test)]
@@ -330,8 +330,8 @@ mod tests {
 
     #[test]
     fn control_characters_are_told_and_not_sent() {
-        let answer = html(200, failure(404, "a\u{1b}[2J", "b\u{202e}").render(None));
-        assert!(answer.body.contains("a\\u{1b}[2J") && answer.body.contains("b\\u{202e}"));
-        assert!(!answer.body.contains(['\u{1b}', '\u{202e}']));
+        let response = html(200, failure(404, "a\u{1b}[2J", "b\u{202e}").render(None));
+        assert!(response.body.contains("a\\u{1b}[2J") && response.body.contains("b\\u{202e}"));
+        assert!(!response.body.contains(['\u{1b}', '\u{202e}']));
     }
 }

@@ -34,8 +34,8 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
     let status = cluster.local()?.manager().manage(&ManageRequest::default()).await?;
     let states = tier_states(cluster).await;
     cluster.add_fenced_gaps();
-    let sees_all = viewer.is_unrestricted()
-        || cluster.topics(None).await?.iter().all(|topic| viewer.sees_topic(topic_name(topic)));
+    let can_see_all = viewer.is_unrestricted()
+        || cluster.topics(None).await?.iter().all(|topic| viewer.can_see_topic(topic_name(topic)));
 
     let mode = match (status.is_running, status.is_auto) {
         (true, _) => "running",
@@ -50,7 +50,7 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
             ("Time remaining", html! { (seconds(status.seconds_left)) }),
         ]))
         @for why in &status.blockers { p.notice { "Blocked: " (why) } }
-        (backup(&states, sees_all))
+        (backup(&states, can_see_all))
         h2 { "Brokers" } (brokers(&status))
         h2 { "Disk space" } (directories(&status))
         h2 { "Moves" } (moves(&status, viewer))
@@ -140,7 +140,7 @@ fn directories(status: &ManageResponse) -> Markup {
 fn moves(status: &ManageResponse, viewer: &Viewer) -> Markup {
     let [partition, from, to, goal] = ["Partition", "From", "To", "Goal"].map(Text);
     let columns = [partition, from, to, goal, Number("Size"), Number("Copied")];
-    table(columns, status.moves.iter().filter(|m| viewer.sees_topic(&m.topic)), |m| {
+    table(columns, status.moves.iter().filter(|m| viewer.can_see_topic(&m.topic)), |m| {
         [
             Cell::text(format!("{}-{}", m.topic, m.partition)),
             Cell::text(ids(&m.from)),
@@ -168,7 +168,7 @@ fn deleted(page: &super::Page, status: &ManageResponse, viewer: &Viewer) -> Mark
     let now = now_ms();
     let [partitions, size, at, until] = ["Partitions", "Size", "Deleted", "Expires"].map(Number);
     let columns = [Text("Topic"), Text("Id"), partitions, size, at, until, Links];
-    table(columns, status.deleted.iter().filter(|t| viewer.sees_topic(&t.name)), |t| {
+    table(columns, status.deleted.iter().filter(|t| viewer.can_see_topic(&t.name)), |t| {
         let id = t.topic_id.to_string();
         let values = [("topic", &*id), ("as", &t.name)];
         [
@@ -184,9 +184,9 @@ fn deleted(page: &super::Page, status: &ManageResponse, viewer: &Viewer) -> Mark
 }
 
 /// Nothing if no broker has a bucket. The lines about restore points name topics in free text.
-fn backup(states: &[(i32, TierResponse)], sees_all_topics: bool) -> Markup {
+fn backup(states: &[(i32, TierResponse)], can_see_all_topics: bool) -> Markup {
     let known = || states.iter().map(|(_, state)| state).filter(|state| !state.url.is_empty());
-    let points = Status::most_telling(known().map(|state| Status::read(&state.backup)));
+    let points = Status::most_informative(known().map(|state| Status::read(&state.backup)));
 
     html! {
         @if known().next().is_some() {
@@ -196,7 +196,7 @@ fn backup(states: &[(i32, TierResponse)], sees_all_topics: bool) -> Markup {
                 @if !why.is_empty() { p.notice { "Broker " (id) ": " (why) } }
             }
             @if known().all(|state| state.backup_age_ms < 0) { p { "The backup is off." } }
-            @if sees_all_topics {
+            @if can_see_all_topics {
                 @for why in &points.problems { p.notice { "Backup: " (why) } }
                 @for note in &points.notes { p { "Backup: " (note) } }
             } @else {
@@ -211,7 +211,7 @@ fn backup(states: &[(i32, TierResponse)], sees_all_topics: bool) -> Markup {
 fn tiered(states: &[(i32, TierResponse)], viewer: &Viewer) -> Markup {
     let known = || states.iter().map(|(_, state)| state);
     let mut all: Vec<_> =
-        known().flat_map(|state| &state.topics).filter(|t| viewer.sees_topic(&t.name)).collect();
+        known().flat_map(|state| &state.topics).filter(|t| viewer.can_see_topic(&t.name)).collect();
     all.sort_by_key(|topic| &topic.name);
 
     let [local, remote, segments, lag, waiting] =

@@ -42,13 +42,13 @@ const BEHIND_MAX: usize = 5;
 
 impl Page {
     pub(super) async fn overview(&self, cluster: &Cluster<'_>, viewer: &Viewer) -> Shown {
-        let health = async { if viewer.sees_cluster() { self.health().await } else { None } };
+        let health = async { if viewer.can_see_cluster() { self.health().await } else { None } };
         let (health, ()) = tokio::join!(health, cluster.probe(|_| true));
 
         let mut topics = cluster.topics(None).await?;
         let names = topics.iter().map(topic_name);
         let has_findings = health.as_ref().is_some_and(|health| health.is_open_to(viewer, names));
-        topics.retain(|topic| viewer.sees_topic(topic_name(topic)));
+        topics.retain(|topic| viewer.can_see_topic(topic_name(topic)));
 
         let mut groups = visible_groups(cluster, viewer).await?;
         groups.iter_mut().for_each(|group| group.hide_lag_unless_visible(viewer));
@@ -58,7 +58,7 @@ impl Page {
         groups.truncate(BEHIND_MAX);
         leaders.retain(|tp, _| groups.iter().any(|group| group.positions.contains_key(tp)));
         add_time_lags(cluster, &leaders, &mut groups).await;
-        let (quorum, storage) = match viewer.sees_cluster() {
+        let (quorum, storage) = match viewer.can_see_cluster() {
             true => {
                 // The page already names those that do not respond.
                 let mut brokers = cluster.brokers.clone();
@@ -96,7 +96,7 @@ impl Page {
                 ("Offline", bad_if_any(offline)),
                 ("Under-replicated", bad_if_any(lacking)),
             ]))
-            @if viewer.sees_cluster() { (overload(cluster, &storage)) }
+            @if viewer.can_see_cluster() { (overload(cluster, &storage)) }
             (storage_problems(viewer, &storage))
             (plot("Records in per second", &self.with_history(|h| h.rate(viewer)), now_ms()))
             @if !groups.is_empty() {
@@ -173,7 +173,7 @@ fn overload(cluster: &Cluster<'_>, states: &BTreeMap<i32, ScrubResponse>) -> Mar
 fn storage_problems(viewer: &Viewer, brokers: &BTreeMap<i32, ScrubResponse>) -> Markup {
     let mut corrupt: Vec<_> =
         brokers.iter().flat_map(|(id, s)| s.corrupt.iter().map(move |c| (id, c))).collect();
-    corrupt.retain(|(_, c)| c.topic == METADATA_TOPIC || viewer.sees_topic(&c.topic));
+    corrupt.retain(|(_, c)| c.topic == METADATA_TOPIC || viewer.can_see_topic(&c.topic));
     let columns = ["Partition", "Broker", "Offsets", "File", "Repair"].map(Text);
     let rows = (!corrupt.is_empty()).then(|| {
         table(columns, corrupt, |(id, c)| {
@@ -226,9 +226,9 @@ async fn quorum(page: &Page) -> Result<QuorumPartition, AdminError> {
             partitions: vec![QuorumPartitionRequest { partition_index: 0 }],
         }],
     };
-    let answer = page.admin()?.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
-    let found = answer.topics.into_iter().flat_map(|t| t.partitions).next().unwrap_or_default();
+    let response = page.admin()?.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
+    let found = response.topics.into_iter().flat_map(|t| t.partitions).next().unwrap_or_default();
     AdminError::check(found.error_code, found.error_message.clone())?;
     Ok(found)
 }

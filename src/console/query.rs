@@ -1,4 +1,4 @@
-//! What follows the question mark, and links that carry it.
+//! The query string, and links that carry it.
 
 use std::{collections::BTreeMap, str::FromStr, sync::Arc};
 

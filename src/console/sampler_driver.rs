@@ -21,7 +21,7 @@ const FIRST_LOOKS: usize = 15;
 const PARTITIONS_MAX: usize = 50_000;
 
 impl Page {
-    /// Samples until it is dropped. What cannot be asked now is asked again the next time.
+    /// Samples until it is dropped. A query that fails is retried the next time.
     pub async fn keep_sampling(&self) {
         let mut pauses = std::iter::repeat_n(FIRST_PAUSE, FIRST_LOOKS);
         loop {

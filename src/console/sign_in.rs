@@ -3,7 +3,7 @@
 use maud::html;
 
 use super::{
-    Answer,
+    PageResponse,
     layout::document,
     query::{Query, href, link},
 };
@@ -44,20 +44,16 @@ pub fn next_view(next: &str) -> &str {
     if is_view { next } else { "/" }
 }
 
-/// The form, which continues with the view `next`.
-#[must_use]
-pub fn render_form(methods: SignInMethods, next: &str, has_failed: bool) -> Answer {
-    render(methods, None, next, has_failed.then_some(INVALID_CREDENTIALS))
-}
 
-/// The same. `single_sign_on` is the URL that begins a sign-in with OpenID Connect.
+/// The form, which continues with the view `next`. `single_sign_on` is the URL that begins a
+/// sign-in with OpenID Connect.
 #[must_use]
 pub fn render(
     methods: SignInMethods,
     single_sign_on: Option<&str>,
     next: &str,
     failure: Option<&str>,
-) -> Answer {
+) -> PageResponse {
     let content = html! {
         @if let Some(why) = failure { p.bad role="alert" { "Authentication failed: " (why) "." } }
         // A link, because the content security policy lets no form lead to another site.

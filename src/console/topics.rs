@@ -67,7 +67,7 @@ impl Logs {
         viewer: &Viewer,
         topics: Option<&[MetadataResponseTopic]>,
     ) {
-        if viewer.sees_cluster() {
+        if viewer.can_see_cluster() {
             let replicas = topics.map(|topics| select(topics, |p| &p.replica_nodes));
             self.sizes = cluster.sizes(replicas).await;
         }
@@ -114,7 +114,8 @@ const LIST: [(Column, BuildCell); 9] =
         (Number("Under-replicated"), |row| Cell::problems(row.cluster.count_problems(row.topic).1)),
         (Number("Offsets"), |row| Cell::amount(row.logs.offsets(row.topic), number)),
         (Number("Size on disk"), |row| {
-            Cell::amount(row.logs.topic_size(row.topic), bytes).only_if(row.viewer.sees_cluster())
+            Cell::amount(row.logs.topic_size(row.topic), bytes)
+                .only_if(row.viewer.can_see_cluster())
         }),
         (Number("Records in per second"), |row| {
             let rates = row.cluster.page.with_history(|history| history.topic_rate(row.name));
@@ -203,7 +204,7 @@ impl Page {
             p.actions { (self.offer(viewer, &[("create-topic", "Create a topic")], &[])) }
             (finder("/topics", find, "Filter by name"))
             (table.render(rows))
-            @if !viewer.sees_cluster() { (needs("Describe on the cluster for sizes")) }
+            @if !viewer.can_see_cluster() { (needs("Describe on the cluster for sizes")) }
         };
         Ok(document("/topics", "Topics", None, &content))
     }
@@ -246,7 +247,7 @@ impl Page {
                 Cell::styled(ids(&p.isr_nodes), health),
                 Cell::amount(start, number),
                 Cell::amount(end, number),
-                Cell::amount(logs.size(name, p), bytes).only_if(viewer.sees_cluster()),
+                Cell::amount(logs.size(name, p), bytes).only_if(viewer.can_see_cluster()),
                 Cell::link("Messages", &messages).only_if(may(Operation::Read)),
             ]
         };
@@ -261,7 +262,7 @@ impl Page {
             Links,
         ];
         let (offline, lacking) = cluster.count_problems(&topic);
-        let size = match viewer.sees_cluster() {
+        let size = match viewer.can_see_cluster() {
             true => logs.topic_size(&topic).show(bytes),
             false => html! { small.quiet { "needs Describe on the cluster" } },
         };
@@ -291,7 +292,7 @@ impl Page {
             ]))
             div.columns {
                 (plot("Records in per second", &rates, now_ms()))
-                @if viewer.sees_cluster() { (plot("Bytes on the leaders", &sizes, now_ms())) }
+                @if viewer.can_see_cluster() { (plot("Bytes on the leaders", &sizes, now_ms())) }
             }
             h2 { "Consumers" }
             (group_table(&groups))

@@ -30,7 +30,7 @@ fn is_open(state: &str) -> bool {
 pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) -> Shown {
     let find = query.get("find");
     let mut listed = Vec::new();
-    for (id, response) in cluster.ask_coordinators::<ListTransactionsRequest>().await? {
+    for (id, response) in cluster.call_coordinators::<ListTransactionsRequest>().await? {
         listed.extend(response.transaction_states.into_iter().map(|t| (id, t)));
     }
     listed.retain(|(_, t)| {
@@ -43,7 +43,7 @@ pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: 
     for (id, t) in &listed {
         requests.entry(*id).or_default().transactional_ids.push(t.transactional_id.clone());
     }
-    let responses = cluster.ask_each(requests.into_iter().collect()).await;
+    let responses = cluster.call_each(requests.into_iter().collect()).await;
     let described = responses.iter().flat_map(|(_, response)| &response.transaction_states);
     let described = described.filter(|t| t.error_code == ErrorCode::None);
     let described: BTreeMap<_, _> = described.map(|t| (&t.transactional_id, t)).collect();
@@ -59,7 +59,8 @@ pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: 
         // The state and the times come from one response, because a transaction can end in between.
         let details = described.get(&t.transactional_id);
         let state = details.map_or(&t.transaction_state, |d| &d.transaction_state);
-        let topics = details.iter().flat_map(|d| &d.topics).filter(|t| viewer.sees_topic(&t.topic));
+        let topics =
+            details.iter().flat_map(|d| &d.topics).filter(|t| viewer.can_see_topic(&t.topic));
         let topics: Vec<_> =
             topics.map(|t| format!("{} ({})", t.topic, t.partitions.len())).collect();
         let began = details.map(|d| d.transaction_start_time_ms).filter(|at| *at > 0);

@@ -14,7 +14,7 @@ use crate::{
     net::ConsoleUser,
     security::{
         audit,
-        authorizer::{Asker, Authorizer},
+        authorizer::{Authorizer, Requester},
         groups::Groups,
     },
     wire::api::metadata::MetadataResponseTopic,
@@ -72,8 +72,8 @@ impl Viewer {
         ConsoleUser { principal: self.principal.clone(), groups, host: self.host }
     }
 
-    fn asker(&self) -> Asker<'_> {
-        Asker { principal: &self.principal, host: self.host.to_canonical() }
+    fn requester(&self) -> Requester<'_> {
+        Requester { principal: &self.principal, host: self.host.to_canonical() }
     }
 
     pub(super) fn is_unrestricted(&self) -> bool {
@@ -83,25 +83,25 @@ impl Viewer {
     /// For filtering: a denial is not logged.
     pub(super) fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         self.acls.as_ref().is_none_or(|(authorizer, acls)| {
-            authorizer.decide(acls, self.asker(), operation, kind, name).allowed
+            authorizer.decide(acls, self.requester(), operation, kind, name).allowed
         })
     }
 
     pub(super) fn may_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
         self.acls.as_ref().is_none_or(|(authorizer, acls)| {
-            authorizer.may_to_any(acls, self.asker(), operation, kind)
+            authorizer.may_to_any(acls, self.requester(), operation, kind)
         })
     }
 
-    pub(super) fn sees_topic(&self, name: &str) -> bool {
+    pub(super) fn can_see_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, ResourceKind::Topic, name)
     }
 
-    pub(super) fn sees_group(&self, id: &str) -> bool {
+    pub(super) fn can_see_group(&self, id: &str) -> bool {
         self.may(Operation::Describe, ResourceKind::Group, id)
     }
 
-    pub(super) fn sees_cluster(&self) -> bool {
+    pub(super) fn can_see_cluster(&self) -> bool {
         self.may(Operation::Describe, ResourceKind::Cluster, CLUSTER)
     }
 
@@ -114,8 +114,8 @@ impl Viewer {
         name: &str,
     ) -> Result<(), AdminError> {
         let Some((authorizer, acls)) = &self.acls else { return Ok(()) };
-        let decision = authorizer.decide(acls, self.asker(), operation, kind, name);
-        audit::log_decision(self.asker(), (operation, kind, name), &"Console", &decision);
+        let decision = authorizer.decide(acls, self.requester(), operation, kind, name);
+        audit::log_decision(self.requester(), (operation, kind, name), &"Console", &decision);
         if decision.allowed {
             return Ok(());
         }
@@ -125,12 +125,12 @@ impl Viewer {
             _ => ErrorCode::TopicAuthorizationFailed,
         };
         let name = if kind == ResourceKind::Cluster { String::new() } else { format!(" {name}") };
-        let (Asker { principal, host }, kind) = (self.asker(), kind.name().to_lowercase());
+        let (Requester { principal, host }, kind) = (self.requester(), kind.name().to_lowercase());
         let mut message = format!("{principal} at {host} needs {operation:?} on the {kind}{name}.");
         if let Some(groups) = self.groups() {
             message += &format!(" Groups: {}.", groups.names().collect::<Vec<_>>().join(", "));
         }
-        Err(AdminError::Refused { code, message: Some(message) })
+        Err(AdminError::Rejected { code, message: Some(message) })
     }
 
     /// The topics that the viewer may describe.
@@ -139,7 +139,7 @@ impl Viewer {
         cluster: &Cluster<'_>,
     ) -> Result<Vec<MetadataResponseTopic>, AdminError> {
         let mut topics = cluster.topics(None).await?;
-        topics.retain(|t| t.name.as_deref().is_some_and(|name| self.sees_topic(name)));
+        topics.retain(|t| t.name.as_deref().is_some_and(|name| self.can_see_topic(name)));
         Ok(topics)
     }
 
@@ -148,11 +148,11 @@ impl Viewer {
         &self,
         mut topics: impl Iterator<Item = &'a String>,
     ) -> Result<(), AdminError> {
-        if topics.all(|name| self.sees_topic(name)) {
+        if topics.all(|name| self.can_see_topic(name)) {
             return Ok(());
         }
         let message = format!("{} needs Describe on all topics of this group.", self.principal);
-        Err(AdminError::Refused {
+        Err(AdminError::Rejected {
             code: ErrorCode::TopicAuthorizationFailed,
             message: Some(message),
         })

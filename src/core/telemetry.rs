@@ -1,7 +1,7 @@
 //! Log set-up. Owns the `tracing` subscriber; nothing else installs one.
 //!
-//! A line is Kafka's (`[2026-11-23 03:41:16,042] INFO message (room)`) or one JSON object, on
-//! standard output or in a file that can be opened anew after a rotation. Levels go by room, and
+//! A line is Kafka's (`[2026-11-23 03:41:16,042] INFO message (module)`) or one JSON object, on
+//! standard output or in a file that can be reopened after a rotation. Levels go by module, and
 //! may change while the process runs; a line that is off costs one look at a number.
 
 use std::{
@@ -64,7 +64,7 @@ static OUTPUT: OnceLock<Output> = OnceLock::new();
 static CONTROL: OnceLock<Control> = OnceLock::new();
 
 /// The target of one line for each request: Kafka's `kafka.request.logger`, and as silent as that
-/// unless it is asked for by name.
+/// unless it is enabled by name.
 pub const REQUESTS: &str = "vltava::requests";
 
 /// The audit log. It has a level of its own, so that no client can silence it through the root logger.
@@ -74,16 +74,19 @@ pub const AUDIT_CHANGES: &str = "vltava::audit::changes";
 /// The target of changes that were rejected.
 pub const AUDIT_REJECTED: &str = "vltava::audit::rejected";
 
-/// The crates of this project; a room's lines are the same from each.
+/// The crates of this project; a module's lines are the same from each.
 const CRATES: [&str; 6] =
     ["vltava", "vltava_app", "vltava_core", "vltava_transport", "vltava_cluster", "vltava_broker"];
+/// The crate that is the module `sched`.
+const SCHED_CRATE: &str = "vltava_sched";
 
-/// `target` without the crate that the room is built in: `vltava::log::…`.
+/// `target` without the crate that the module is built in: `vltava::log::…`.
 fn by_room(target: &str) -> Cow<'_, str> {
     match target.split_once("::") {
         Some((name, rest)) if name != "vltava" && CRATES.contains(&name) => {
             Cow::Owned(format!("vltava::{rest}"))
         }
+        Some((SCHED_CRATE, rest)) => Cow::Owned(format!("vltava::sched::{rest}")),
         _ => Cow::Borrowed(target),
     }
 }
@@ -132,6 +135,9 @@ fn level_in(levels: &Levels, target: &str) -> LevelFilter {
 fn filter(levels: Levels) -> Targets {
     let rest = levels.get("").copied().unwrap_or(LevelFilter::OFF);
     let targets = levels.into_iter().flat_map(|(target, level)| match target.split_once("::") {
+        Some(("vltava", module)) if module.split("::").next() == Some("sched") => {
+            vec![(module.replacen("sched", SCHED_CRATE, 1), level)]
+        }
         Some(("vltava", room)) => CRATES.map(|name| (format!("{name}::{room}"), level)).to_vec(),
         _ => vec![(target, level)],
     });
@@ -183,7 +189,7 @@ pub fn init(config: &LoggingConfig) -> Result<(), TelemetryError> {
     CONTROL.set(Control { filter: handle, state }).map_err(|_| TelemetryError::Twice)
 }
 
-/// Opens the log file anew, after something moved it away (SIGHUP). Without a file it does nothing.
+/// Reopens the log file after something moved it away (SIGHUP). Without a file it does nothing.
 ///
 /// # Errors
 /// The file cannot be opened; the old one stays in use.
@@ -194,9 +200,9 @@ pub fn reopen() -> io::Result<()> {
     }
 }
 
-/// Reads `level[,room=level…]`. What comes from elsewhere than our own rooms is told from `warn` on,
-/// unless its crate is named like a room. Openraft warns of every call to a peer that is away; the
-/// quorum names such a peer once.
+/// Reads `level[,module=level…]`. What comes from outside our own modules is logged from `warn` on,
+/// unless its crate is named like a module. Openraft warns of every call to a peer that is away;
+/// the quorum names such a peer once.
 fn levels(text: &str) -> Result<Levels, String> {
     let mut out = Levels::from([
         (String::new(), LevelFilter::WARN),
@@ -264,17 +270,17 @@ impl LogFile {
 impl Output {
     /// Writes one line, unless it comes too often; then its count follows later.
     fn line(&self, from: Origin<'_>, line: &str) -> io::Result<()> {
-        let (now_ms, mut sieve) = (now_ms(), sieve());
-        let counts = sieve.repeats.due(now_ms);
-        let told = sieve.repeats.tell(from, timeless(line), now_ms);
-        if sieve.repeats.next_ms().is_some() && !sieve.counts_follow {
+        let (now_ms, mut limiter) = (now_ms(), limiter());
+        let counts = limiter.repeats.due(now_ms);
+        let should_log = limiter.repeats.should_log(from, timeless(line), now_ms);
+        if limiter.repeats.next_ms().is_some() && !limiter.counts_follow {
             let output = self.clone();
             let follow = thread::Builder::new().name("log-counts".to_owned());
-            sieve.counts_follow = follow.spawn(move || output.follow_counts()).is_ok();
+            limiter.counts_follow = follow.spawn(move || output.follow_counts()).is_ok();
         }
-        drop(sieve);
+        drop(limiter);
         self.counts(&counts)?;
-        if told { (&mut &*self).write_all(line.as_bytes()) } else { Ok(()) }
+        if should_log { (&mut &*self).write_all(line.as_bytes()) } else { Ok(()) }
     }
 
     fn counts(&self, counts: &[Counted]) -> io::Result<()> {
@@ -282,15 +288,15 @@ impl Output {
         counts.iter().try_for_each(|c| (&mut &*self).write_all(count_line(now, c).as_bytes()))
     }
 
-    /// Tells the counts of lines that stopped coming, while there are any.
+    /// Logs the counts of lines that stopped coming, while there are any.
     fn follow_counts(&self) {
         loop {
-            let mut sieve = sieve();
-            let counts = sieve.repeats.due(now_ms());
-            let next = sieve.repeats.next_ms();
-            sieve.counts_follow = next.is_some();
-            drop(sieve);
-            // Nobody is left to be told that the log cannot be written.
+            let mut limiter = limiter();
+            let counts = limiter.repeats.due(now_ms());
+            let next = limiter.repeats.next_ms();
+            limiter.counts_follow = next.is_some();
+            drop(limiter);
+            // There is nowhere to report that the log cannot be written.
             _ = self.counts(&counts);
             let Some(next) = next else { return };
             thread::sleep(Duration::from_millis(next.saturating_sub(now_ms()).clamp(10, 10_000)));
@@ -300,17 +306,17 @@ impl Output {
 
 static CLOCK: LazyLock<OsClock> = LazyLock::new(OsClock::new);
 
-/// What the whole process has told.
+/// What the whole process has logged.
 #[derive(Default)]
-struct Sieve {
+struct LogRateLimiter {
     repeats: Repeats,
-    /// A thread tells the counts that are due.
+    /// A thread logs the counts that are due.
     counts_follow: bool,
 }
 
-fn sieve() -> MutexGuard<'static, Sieve> {
-    static SIEVE: LazyLock<Mutex<Sieve>> = LazyLock::new(Mutex::default);
-    SIEVE.lock().unwrap_or_else(PoisonError::into_inner)
+fn limiter() -> MutexGuard<'static, LogRateLimiter> {
+    static RATE_LIMITER: LazyLock<Mutex<LogRateLimiter>> = LazyLock::new(Mutex::default);
+    RATE_LIMITER.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn now_ms() -> u64 {
@@ -339,7 +345,7 @@ fn count_line(now: Civil, counted: &Counted) -> String {
 #[derive(Debug)]
 struct LineWriter<'a> {
     output: &'a Output,
-    /// The place, its file, and whether it warns; `None` for what is told whatever it is.
+    /// The place, its file, and whether it warns; `None` for what is always logged.
     from: Option<(u64, String, bool)>,
 }
 
@@ -382,7 +388,7 @@ impl<'a> MakeWriter<'a> for Output {
         LineWriter { output: self, from: None }
     }
 
-    /// Who asks for more than INFO wants to see all of it.
+    /// Levels more verbose than INFO are logged in full.
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> LineWriter<'a> {
         let from = (*meta.level() <= Level::INFO && meta.target() != AUDIT_CHANGES).then(|| {
             let mut place = DefaultHasher::new();
@@ -433,7 +439,7 @@ where
     }
 }
 
-/// An object a line, with the room's name as its target.
+/// An object a line, with the module's name as its target.
 #[derive(Debug)]
 struct Json<F>(F);
 
@@ -469,6 +475,16 @@ fn line(now: Civil, level: Level, text: &str, target: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_crate_of_sched_is_logged_as_a_module() {
+        let (given, target) = (levels("warn,sched=debug").unwrap(), "vltava_sched::pool");
+        assert_eq!(level_in(&given, target), LevelFilter::DEBUG);
+        assert!(filter(given).would_enable(target, &Level::DEBUG));
+        assert!(
+            !filter(levels("debug,sched::pool=off").unwrap()).would_enable(target, &Level::ERROR)
+        );
+    }
 
     #[test]
     fn levels_go_by_room() {

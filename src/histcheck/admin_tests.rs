@@ -133,11 +133,11 @@ fn what_may_go_may_go_and_need_not() {
     let open = with(r#","ok":2}}"#, r#","info":"timed out"}}"#);
     let back = [open.clone(), vec![on("d", &ends(1210, 0, 6)), on("d", &ends(1220, 1, 6))]];
     pass("not known", &back.concat());
-    // A read that was asked for before the answer, and what a client had fetched before.
+    // A read that was requested before the response, and what a client had fetched before.
     pass("before", &and(&[direct(1090, &[(1, "d/1")])]));
     let held = direct(1150, &[(1, "d/1")]).replace(r#""direct":true,"#, "");
     pass("held back", &and(&[held]));
-    // All: up to the high watermark, which is answered.
+    // All: up to the high watermark, which is returned.
     pass("all", &with(r#""before":2"#, r#""before":-1"#));
     // A leader that is cut off.
     let fault = |what: &str, t: u64, more: &str| {
@@ -201,13 +201,13 @@ fn what_nobody_knows_may_be_done_late_or_never() {
     pass("never", &and(&[open.clone(), old.clone()]));
     let back = read("config/b", None, 330, "1");
     assert!(points(&and(&[open, old, new, back])).contains(&14), "and not be taken back");
-    // A topic whose creation was not answered has some id, and one only.
+    // A topic whose creation got no response has some id, and one only.
     let made = meta("topic/c", "create", None, 300, r#","info":"timed out""#);
     let there = read("topic/c", Some("id-c"), 310, "1");
     let other = read("topic/c", Some("id-d"), 320, "1");
     pass("made", &and(&[made.clone(), there.clone()]));
     assert!(points(&and(&[made.clone(), there.clone(), other])).contains(&14));
-    // Its second attempt is told that the topic is there, or is gone.
+    // Its second attempt learns that the topic is there, or is gone.
     let again = meta("topic/c", "create", None, 300, r#","already":true"#);
     pass("already", &and(&[again, there.clone()]));
     let gone = meta("topic/c", "delete", None, 320, r#","already":true"#);

@@ -71,11 +71,11 @@ pub(super) struct Scanning {
     pub(super) done: Option<(i64, i64)>,
     /// At isolation level read_committed.
     pub(super) committed: bool,
-    /// When its start was asked for and all was read, if that is known.
+    /// When its start was requested and all was read, if that is known.
     pub(super) t: Option<(u64, u64)>,
 }
 
-/// An answer of ListOffsets.
+/// A response of ListOffsets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EndsSeen {
     pub(super) t: (u64, u64),
@@ -93,7 +93,7 @@ pub(super) struct Partition {
     /// When a poll completed, and the offset after its last record.
     pub(super) polled: Vec<(u64, i64)>,
     pub(super) ends: Vec<EndsSeen>,
-    pub(super) cluster: cluster::Life,
+    pub(super) cluster: cluster::ReplicaHistory,
 }
 
 impl Partition {
@@ -242,7 +242,7 @@ impl Checker {
             Event::Live(live) => self.cluster.live(&live),
             Event::Share(share) => self.share(&share)?,
             Event::Acquired(acquired) => self.acquired(&acquired)?,
-            Event::Unheard(unheard) => self.unheard(&unheard)?,
+            Event::Unheard(lost_responses) => self.lost_response(&lost_responses)?,
             Event::Acked(acked) => self.acked(&acked)?,
             Event::Left(left) => self.left(&left)?,
             Event::Drained(drained) => self.drained(&drained)?,
@@ -327,7 +327,7 @@ impl Checker {
     /// Notes that `value` is at `offset`, for ever.
     fn put(&mut self, tp: u32, offset: i64, value: u64, text: &str) {
         let part = &mut self.partitions[tp as usize];
-        self.verdict.saw(Point::Inconsistent, 1);
+        self.verdict.count_checked(Point::Inconsistent, 1);
         if let Err(other) = part.values.put(offset, value) {
             let window =
                 Window { values: vec![value, other], ..part.window(Some((offset, offset))) };
@@ -382,7 +382,7 @@ impl Checker {
 
     /// Moves a consumer to behind `offset`.
     fn step(&mut self, (consumer, committed): (u32, bool), tp: u32, offset: i64, value: &str) {
-        self.verdict.saw(Point::Delivery, 1);
+        self.verdict.count_checked(Point::Delivery, 1);
         let next = self.positions.insert((consumer, tp), offset + 1);
         let Some(next) = next else { return };
         if offset > next {

@@ -19,16 +19,16 @@ pub(super) struct State {
 }
 
 /// A node's marks in one leader epoch: log start, stable, high watermark.
-type Stood = (i64, i64, i64);
+type Watermarks = (i64, i64, i64);
 
 /// What is known of one partition's replicas.
 #[derive(Debug, Default)]
-pub(super) struct Life {
+pub(super) struct ReplicaHistory {
     /// By leader epoch: who led.
     led: BTreeMap<i32, i32>,
     /// By partition epoch.
     states: BTreeMap<i32, State>,
-    marks: BTreeMap<(i32, i32), Stood>,
+    marks: BTreeMap<(i32, i32), Watermarks>,
     /// By quiet time: node, start, end, hash.
     copies: BTreeMap<u32, Vec<(i32, i64, i64, String)>>,
     /// First offset of each leader epoch.
@@ -38,7 +38,7 @@ pub(super) struct Life {
 pub(super) fn leader(part: &mut Partition, seen: &Leader<'_>, verdict: &mut Verdict) {
     let window = part.window(None);
     let (topic, index) = (&part.topic, part.index);
-    verdict.saw(Point::Leadership, 1);
+    verdict.count_checked(Point::Leadership, 1);
     if seen.node >= 0 {
         let led = *part.cluster.led.entry(seen.epoch).or_insert(seen.node);
         if led != seen.node {
@@ -64,7 +64,7 @@ pub(super) fn leader(part: &mut Partition, seen: &Leader<'_>, verdict: &mut Verd
 }
 
 pub(super) fn marks(part: &mut Partition, seen: &Marks<'_>, verdict: &mut Verdict) {
-    verdict.saw(Point::RealTime, 1);
+    verdict.count_checked(Point::RealTime, 1);
     let window = part.window(None);
     let (topic, index) = (&part.topic, part.index);
     if !(seen.start <= seen.lso && seen.lso <= seen.hw && seen.hw <= seen.leo) {
@@ -94,7 +94,7 @@ pub(super) fn segment(part: &mut Partition, seen: &Segment<'_>) {
 /// Compares the replicas of each quiet time; `replicas`: how many there must be.
 pub(super) fn settle_copies(part: &Partition, replicas: Option<u32>, verdict: &mut Verdict) {
     for copies in part.cluster.copies.values() {
-        verdict.saw(Point::Replicas, copies.len() as u64);
+        verdict.count_checked(Point::Replicas, copies.len() as u64);
         let nodes: BTreeSet<_> = copies.iter().map(|c| c.0).collect();
         let (topic, index) = (&part.topic, part.index);
         let differ =
@@ -112,14 +112,15 @@ pub(super) fn settle_copies(part: &Partition, replicas: Option<u32>, verdict: &m
 
 /// Leaders come from the in-sync or the eligible set of the state before. Where both are empty,
 /// after an unclean stop of all, unclean recovery may elect any replica (KIP-966): whether it
-/// had lost anything, the records tell. Without ELR the last known leader stays in the ISR meanwhile.
+/// had lost anything, the records show. Without ELR the last known leader stays in the ISR
+/// meanwhile.
 pub(super) fn settle_leaders(part: &Partition, unclean: bool, verdict: &mut Verdict) {
     let (topic, index) = (&part.topic, part.index);
     let mut before: Option<(i32, &State)> = None;
     for (pe, state) in &part.cluster.states {
         let old = before.replace((*pe, state));
         let Some((old_pe, old)) = old.filter(|(old_pe, _)| old_pe + 1 == *pe) else { continue };
-        verdict.saw(Point::InSync, 1);
+        verdict.count_checked(Point::InSync, 1);
         let bad = if state.epoch < old.epoch {
             Some("the leader epoch went back")
         } else if state.node >= 0
@@ -150,7 +151,7 @@ pub(super) fn settle_leaders(part: &Partition, unclean: bool, verdict: &mut Verd
     }
 }
 
-impl Life {
+impl ReplicaHistory {
     /// Whether a record at `offset` may have been acknowledged: in its leader epoch the in-sync
     /// set was large enough at some time. `None` when that is not known.
     pub(super) fn enough(&self, offset: i64, min_isr: u32) -> Option<bool> {
@@ -176,12 +177,12 @@ pub(super) struct Cluster {
     /// When the cluster was last healed, and not yet found to be well.
     healed: Option<u64>,
     lives: Vec<(u64, u64, Vec<String>)>,
-    unanswered: Vec<u64>,
+    without_response: Vec<u64>,
 }
 
 impl Cluster {
     pub(super) fn term(&mut self, seen: &Term, verdict: &mut Verdict) {
-        verdict.saw(Point::Leadership, 1);
+        verdict.count_checked(Point::Leadership, 1);
         let led = *self.terms.entry(seen.term).or_insert(seen.node);
         if led != seen.node {
             verdict.violation(Point::Leadership, Window::default(), || {
@@ -200,7 +201,7 @@ impl Cluster {
             if let Some(since) = self.stale_since.take() {
                 self.stale.push((since, seen.t));
             }
-            self.unanswered.extend(self.healed.replace(seen.t));
+            self.without_response.extend(self.healed.replace(seen.t));
             return;
         }
         self.blind_since.get_or_insert(seen.t);
@@ -226,7 +227,7 @@ impl Cluster {
         all.into_iter().any(|(from, to)| t.1 >= from && t.0 <= to.saturating_add(grace))
     }
 
-    /// Since when a broker that answered between these times may have heard nothing of the
+    /// Since when a broker that responded between these times may have heard nothing of the
     /// controller, if so. `lag`: how far it may be behind in any case, in microseconds.
     pub(super) fn blind_from(&self, t: (u64, u64), lag: u64) -> Option<u64> {
         let open = self.blind_since.map(|since| (since, u64::MAX));
@@ -242,7 +243,7 @@ impl Cluster {
 
     pub(super) fn settle(&self, live_ms: u64, verdict: &mut Verdict) {
         for ((_, old), (at, new)) in self.voters.iter().zip(self.voters.iter().skip(1)) {
-            verdict.saw(Point::Leadership, 1);
+            verdict.count_checked(Point::Leadership, 1);
             if old.symmetric_difference(new).count() > 1 {
                 verdict.violation(Point::Leadership, Window::default(), || {
                     format!("voters changed at {at} from {old:?} to {new:?}: more than one")
@@ -250,7 +251,7 @@ impl Cluster {
             }
         }
         for (t, ms, left) in &self.lives {
-            verdict.saw(Point::Liveness, 1);
+            verdict.count_checked(Point::Liveness, 1);
             if *ms > live_ms || !left.is_empty() {
                 let times = Some((t.saturating_sub(ms * 1000), *t));
                 let window = Window { times, ..Window::default() };
@@ -259,7 +260,7 @@ impl Cluster {
                 });
             }
         }
-        for t in self.unanswered.iter().chain(&self.healed) {
+        for t in self.without_response.iter().chain(&self.healed) {
             let window = Window { times: Some((*t, *t)), ..Window::default() };
             let text = || format!("nobody looked whether the cluster came back after {t}");
             verdict.violation(Point::Liveness, window, text);

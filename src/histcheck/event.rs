@@ -66,7 +66,7 @@ pub(super) enum Event<'a> {
     #[serde(borrow)]
     Acquired(Acquired<'a>),
     #[serde(borrow)]
-    Unheard(Unheard<'a>),
+    Unheard(LostResponse<'a>),
     #[serde(borrow)]
     Acked(Acked<'a>),
     #[serde(borrow)]
@@ -91,12 +91,13 @@ pub(super) struct Run {
     pub(super) idempotent: bool,
     /// Leaders may come from outside the ISR.
     pub(super) unclean: bool,
-    /// Records may go at the start of a log at any time, by size or by settings that are not told.
+    /// Records may go at the start of a log at any time, by size or by settings that are not
+    /// recorded.
     pub(super) retention: bool,
-    /// How far a broker may be behind the controller when it answers what it knows of topics and
+    /// How far a broker may be behind the controller when it reports what it knows of topics and
     /// settings, in milliseconds; 0: not at all. After a fault: until somebody found all to be well.
     pub(super) lag_ms: u64,
-    /// How long a leader that was replaced without a fault may still answer ListOffsets.
+    /// How long a leader that was replaced without a fault may still serve ListOffsets.
     pub(super) handover_ms: u64,
     /// Liveness after the last fault, in milliseconds.
     pub(super) live_ms: u64,
@@ -197,7 +198,7 @@ pub(super) struct Poll<'a> {
     /// At isolation level read_committed.
     #[serde(default)]
     pub(super) committed: bool,
-    /// What was asked of the broker at `t`, and not what the client had fetched before.
+    /// What was requested from the broker at `t`, and not what the client had fetched before.
     #[serde(default)]
     pub(super) direct: bool,
     #[serde(borrow)]
@@ -212,14 +213,14 @@ pub(super) struct Commit<'a> {
     pub(super) group: Cow<'a, str>,
     pub(super) tp: Tp<'a>,
     pub(super) offset: i64,
-    /// When; without it the commit says nothing about later answers.
+    /// When; without it the commit says nothing about later responses.
     pub(super) t: Option<(u64, u64)>,
     /// The error behind a commit of which nobody knows whether it took place.
     #[serde(borrow)]
     pub(super) info: Option<Cow<'a, str>>,
 }
 
-/// What OffsetFetch answered; -1: no position.
+/// What OffsetFetch returned; -1: no position.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Fetched<'a> {
@@ -254,7 +255,7 @@ pub(super) struct Init<'a> {
     pub(super) t: (u64, u64),
 }
 
-/// The end of a transaction, asked for at `t`.
+/// The end of a transaction, requested at `t`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Txn<'a> {
@@ -270,7 +271,7 @@ pub(super) struct Txn<'a> {
     pub(super) offsets: Vec<(Cow<'a, str>, Tp<'a>, i64)>,
 }
 
-/// How a transaction ended, as its producer was told.
+/// How a transaction ended, as reported to its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum End {
@@ -282,7 +283,7 @@ pub(super) enum End {
     Info,
 }
 
-/// What ListOffsets answered.
+/// What ListOffsets returned.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Ends<'a> {
@@ -317,11 +318,11 @@ pub(super) struct Scanned<'a> {
     pub(super) tp: Tp<'a>,
     pub(super) start: i64,
     pub(super) end: i64,
-    /// When its start was asked for, and when all was read.
+    /// When its start was requested, and when all was read.
     pub(super) t: Option<(u64, u64)>,
 }
 
-/// A partition's state as the metadata log or an answer of Metadata has it.
+/// A partition's state as the metadata log or a response of Metadata has it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Leader<'a> {
@@ -458,11 +459,11 @@ pub(super) struct Acquired<'a> {
     pub(super) r: Vec<Read<'a>>,
 }
 
-/// A member asked for records, and no answer came: it may have been handed out some, at any time
+/// A member requested records, and no response came: it may have been handed out some, at any time
 /// between `t.0` and `t.1`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Unheard<'a> {
+pub(super) struct LostResponse<'a> {
     #[serde(borrow)]
     pub(super) group: Cow<'a, str>,
     #[serde(borrow)]
@@ -471,7 +472,7 @@ pub(super) struct Unheard<'a> {
     pub(super) t: (u64, u64),
 }
 
-/// A member said what became of records, and was told whether that counts.
+/// A member acknowledged records, and learned whether that was accepted.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Acked<'a> {
@@ -526,7 +527,7 @@ pub(super) struct Drained<'a> {
     pub(super) to: i64,
 }
 
-/// DeleteRecords: `ok` (the low watermark that was answered), `fail` (certainly not done), or
+/// DeleteRecords: `ok` (the low watermark that was returned), `fail` (certainly not done), or
 /// neither.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -543,7 +544,7 @@ pub(super) struct DeleteRecords<'a> {
 }
 
 /// An operation on one key of the metadata, a topic or a setting. Without `fail` and `info` it was
-/// answered and done.
+/// acknowledged and done.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Meta<'a> {
@@ -554,10 +555,10 @@ pub(super) struct Meta<'a> {
     #[serde(borrow)]
     pub(super) v: Option<Cow<'a, str>>,
     pub(super) t: (u64, u64),
-    /// The broker, and its incarnation, that answered a read: it never goes back.
+    /// The broker, and its incarnation, that served a read: it never goes back.
     #[serde(borrow)]
     pub(super) via: Option<Cow<'a, str>>,
-    /// Creation or deletion was answered with "it is so already": by another, or by an attempt of
+    /// Creation or deletion got the response "it is so already": by another, or by an attempt of
     /// itself, as brokers repeat what they hand on.
     #[serde(default)]
     pub(super) already: bool,

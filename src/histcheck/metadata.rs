@@ -10,7 +10,7 @@ use super::{
     Checker, HistoryError, Point, Window,
     checker::{fingerprint, in_order},
     event::{Meta, MetaOp},
-    orders::{Answer, NOWHERE, Operation, search},
+    orders::{NOWHERE, Operation, SearchResult, search},
 };
 
 /// All operations, by key.
@@ -19,7 +19,7 @@ pub(super) struct Metadata {
     keys: BTreeMap<u32, Vec<Operation>>,
     /// By topic id: the key that it was first seen at.
     ids: HashMap<u64, u32>,
-    /// Ids that answers named as new ones.
+    /// Ids that responses named as new ones.
     made: HashMap<u64, (u64, u64)>,
 }
 
@@ -33,7 +33,7 @@ impl Checker {
             let value = meta.key.clone().into_owned();
             return Err(HistoryError::Field { field: "meta.v", value, rule });
         }
-        // A read without an answer says nothing.
+        // A read without a response says nothing.
         let silent = meta.op == MetaOp::Read && meta.info.is_some();
         if meta.fail.is_some() || silent {
             return Ok(());
@@ -75,7 +75,7 @@ impl Checker {
         let mut all = std::mem::take(&mut self.metadata);
         for (key, mut ops) in all.keys {
             let name = self.names.name(key).to_owned();
-            self.verdict.saw(Point::Metadata, ops.len() as u64);
+            self.verdict.count_checked(Point::Metadata, ops.len() as u64);
             ops.iter_mut().for_each(|op| op.lag = self.lag_of(op));
             if ops.iter().any(|op| matches!(op.op, MetaOp::Create | MetaOp::Delete)) {
                 for op in ops.iter().filter(|op| op.value != 0) {
@@ -89,17 +89,17 @@ impl Checker {
                     }
                 }
             }
-            let mut answer = search(&mut ops);
+            let mut result = search(&mut ops);
             // Only then: each optional operation doubles the search.
-            if matches!(answer, Answer::Stuck(_)) {
+            if matches!(result, SearchResult::Stuck(_)) {
                 let earlier: Vec<_> = ops.iter().filter_map(|op| self.first_attempt(op)).collect();
                 ops.extend(earlier);
-                answer = search(&mut ops);
+                result = search(&mut ops);
             }
-            match answer {
-                Answer::Fits => {}
-                Answer::Unknown => self.verdict.undecided.push(name),
-                Answer::Stuck(at) => self.no_order(&name, &ops, &at),
+            match result {
+                SearchResult::Fits => {}
+                SearchResult::Unknown => self.verdict.undecided.push(name),
+                SearchResult::Stuck(at) => self.no_order(&name, &ops, &at),
             }
         }
     }
@@ -131,12 +131,12 @@ impl Checker {
         let concerned: Vec<_> = stuck.iter().map(|at| &ops[*at]).collect();
         let from = concerned.iter().map(|o| o.invoked.saturating_sub(o.lag)).min().unwrap_or(0);
         let to = concerned.iter().map(|o| o.completed).max().unwrap_or(u64::MAX);
-        let told: Vec<_> = concerned
+        let message: Vec<_> = concerned
             .iter()
             .map(|o| format!("{:?} at {:?}", o.op, (o.invoked, o.completed)))
             .collect();
         self.verdict.violation(Point::Metadata, window(name, (from, to)), || {
-            format!("{name}: in no order is there a place for {}", told.join(" or "))
+            format!("{name}: in no order is there a place for {}", message.join(" or "))
         });
     }
 }

@@ -12,7 +12,7 @@ pub(super) enum Value {
     Nothing,
     /// Something that was written or read, by its fingerprint.
     Known(u64),
-    /// What the operation with this index made: its value was not told.
+    /// What the operation with this index made: its value was not reported.
     MadeBy(u32),
 }
 
@@ -22,11 +22,11 @@ pub(super) struct Operation {
     pub(super) op: MetaOp,
     /// What is written or was read; zero: nothing, or not known.
     pub(super) value: u64,
-    /// When it was asked for; it may have effect only then.
+    /// When it was requested; it may have effect only then.
     pub(super) invoked: u64,
-    /// When it was answered: it has had its effect.
+    /// When its response came: it has had its effect.
     pub(super) completed: u64,
-    /// How much earlier than asked for a read may look.
+    /// How much earlier than requested a read may look.
     pub(super) lag: u64,
     /// Where a read looked: reads there are in the order of their times.
     pub(super) via: u32,
@@ -61,7 +61,7 @@ impl Operation {
             (MetaOp::Delete | MetaOp::Unset, _) => Some(Value::Nothing),
             (MetaOp::Read, Value::Nothing) => (self.value == 0).then_some(value),
             (MetaOp::Read, Value::Known(known)) => (self.value == known).then_some(value),
-            // It tells what was made, unless that is another's.
+            // It shows what was made, unless that is another's.
             (MetaOp::Read, Value::MadeBy(_)) => {
                 (self.value != 0 && !made.contains(&self.value)).then_some(Value::Known(self.value))
             }
@@ -71,7 +71,7 @@ impl Operation {
 
 /// What the search found.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum SearchResult {
     /// There is an order.
     Fits,
     /// There is none; of these operations, by index, none can come next in the longest that there is.
@@ -87,14 +87,14 @@ const TRIED_EACH: usize = 4;
 /// Where the search stands: what has had its effect, and what that left.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Place {
-    /// Of the answered ones all that lie in the words before it are done.
+    /// Of the acknowledged ones all that lie in the words before it are done.
     first: usize,
     /// Bits of those from there on, up to the last that is done.
     done: Vec<u64>,
     /// Bits of the open ones.
     open: Vec<u64>,
-    /// How many of the answered ones are done.
-    answered: usize,
+    /// How many of the acknowledged ones are done.
+    completed_count: usize,
     value: Value,
 }
 
@@ -111,45 +111,46 @@ fn is_set(bits: &[u64], at: usize) -> bool {
 
 /// The search for one key.
 struct Search<'a> {
-    /// Answered ones by the time from which they may have effect, then the open ones.
+    /// Acknowledged ones by the time from which they may have effect, then the open ones.
     ops: &'a [Operation],
-    /// How many of them are answered.
-    answered: usize,
-    /// What was certainly made by operations that told it.
+    /// How many of them are acknowledged.
+    completed_count: usize,
+    /// What was certainly made by operations that reported it.
     made: HashSet<u64>,
 }
 
 /// Whether `ops` fit into one order, from a key of which nothing was known to be there. Sorts them.
-pub(super) fn search(ops: &mut [Operation]) -> Answer {
+pub(super) fn search(ops: &mut [Operation]) -> SearchResult {
     search_up_to(ops, TRIED_MAX + TRIED_EACH * ops.len())
 }
 
-fn search_up_to(ops: &mut [Operation], tried_max: usize) -> Answer {
+fn search_up_to(ops: &mut [Operation], tried_max: usize) -> SearchResult {
     ops.sort_by_key(|o| (o.open, o.from(), o.until()));
     let writes = ops.iter().filter(|o| o.op == MetaOp::Create && o.value != 0);
     let made = writes.map(|o| o.value).collect();
-    let search = Search { ops, answered: ops.partition_point(|o| !o.open), made };
+    let search = Search { ops, completed_count: ops.partition_point(|o| !o.open), made };
     let mut tried: HashSet<Place> = HashSet::new();
     let mut deepest = (0, Vec::new());
-    let start = Place { first: 0, done: vec![], open: vec![], answered: 0, value: Value::Nothing };
+    let start =
+        Place { first: 0, done: vec![], open: vec![], completed_count: 0, value: Value::Nothing };
     let mut stack = vec![start];
     while let Some(mut place) = stack.pop() {
         search.read_all(&mut place);
-        if place.answered == search.answered {
-            return Answer::Fits;
+        if place.completed_count == search.completed_count {
+            return SearchResult::Fits;
         }
         if tried.contains(&place) {
             continue;
         }
         if tried.len() >= tried_max {
-            return Answer::Unknown;
+            return SearchResult::Unknown;
         }
         let next = search.next(&place);
-        if place.answered >= deepest.0 {
-            let waiting = next.iter().copied().filter(|at| *at < search.answered).collect();
-            deepest = (place.answered, waiting);
+        if place.completed_count >= deepest.0 {
+            let waiting = next.iter().copied().filter(|at| *at < search.completed_count).collect();
+            deepest = (place.completed_count, waiting);
         }
-        // The last that is pushed is tried first: of answered ones the earliest.
+        // The last that is pushed is tried first: of acknowledged ones the earliest.
         for at in next.into_iter().rev() {
             let unchanged = search.ops[at].optional.then_some(place.value);
             for value in search.after(&place, at).into_iter().chain(unchanged) {
@@ -160,12 +161,12 @@ fn search_up_to(ops: &mut [Operation], tried_max: usize) -> Answer {
         }
         tried.insert(place);
     }
-    Answer::Stuck(deepest.1)
+    SearchResult::Stuck(deepest.1)
 }
 
 impl Search<'_> {
     fn has(&self, place: &Place, at: usize) -> bool {
-        match at.checked_sub(self.answered) {
+        match at.checked_sub(self.completed_count) {
             Some(open) => is_set(&place.open, open),
             None => at < place.first * 64 || is_set(&place.done, at - place.first * 64),
         }
@@ -173,11 +174,11 @@ impl Search<'_> {
 
     fn add(&self, place: &mut Place, at: usize, value: Value) {
         place.value = value;
-        if let Some(open) = at.checked_sub(self.answered) {
+        if let Some(open) = at.checked_sub(self.completed_count) {
             return set(&mut place.open, open);
         }
         set(&mut place.done, at - place.first * 64);
-        place.answered += 1;
+        place.completed_count += 1;
         let full = place.done.iter().take_while(|word| **word == u64::MAX).count();
         place.done.drain(..full);
         place.first += full;
@@ -202,12 +203,12 @@ impl Search<'_> {
         }
     }
 
-    /// Which operations may have effect next: those that nothing must come before. Answered ones
-    /// first.
+    /// Which operations may have effect next: those that nothing must come before. Acknowledged
+    /// ones first.
     fn next(&self, place: &Place) -> Vec<usize> {
         let (mut least, mut near) = (u64::MAX, Vec::new());
-        let (answered, open) = self.ops.split_at(self.answered);
-        for (at, op) in answered.iter().enumerate().skip(place.first * 64) {
+        let (completed, open) = self.ops.split_at(self.completed_count);
+        for (at, op) in completed.iter().enumerate().skip(place.first * 64) {
             if op.from() > least {
                 break;
             }
@@ -224,7 +225,7 @@ impl Search<'_> {
             let after = reads.iter().any(|(via, end)| *via == op.via && *end < op.invoked);
             op.from() <= least && !after
         });
-        let open = open.iter().zip(self.answered..).filter(|(op, _)| op.from() <= least);
+        let open = open.iter().zip(self.completed_count..).filter(|(op, _)| op.from() <= least);
         near.extend(open.map(|(_, at)| at).filter(|at| !self.has(place, *at)));
         near
     }
@@ -257,9 +258,9 @@ mod tests {
             op(MetaOp::Read, 2, (11, 12)),
             op(MetaOp::Read, 2, (13, 14)),
         ];
-        assert_eq!(search(&mut all.clone()), Answer::Fits);
+        assert_eq!(search(&mut all.clone()), SearchResult::Fits);
         let mut back = [all[0], all[1], all[2], op(MetaOp::Read, 1, (13, 14))];
-        assert!(matches!(search(&mut back), Answer::Stuck(stuck) if stuck == [3]));
+        assert!(matches!(search(&mut back), SearchResult::Stuck(stuck) if stuck == [3]));
     }
 
     #[test]
@@ -270,7 +271,7 @@ mod tests {
         for (values, fits) in [([1, 1, 1], true), ([1, 2, 2], true), ([2, 1, 1], false)] {
             let reads = values.iter().zip(10..).map(|(v, t)| read(*v, t));
             let mut ops: Vec<_> = [open, first].into_iter().chain(reads).collect();
-            assert_eq!(search(&mut ops) == Answer::Fits, fits, "{values:?}");
+            assert_eq!(search(&mut ops) == SearchResult::Fits, fits, "{values:?}");
         }
     }
 
@@ -278,8 +279,8 @@ mod tests {
     fn a_search_that_takes_too_long_is_given_up() {
         let mut ops: Vec<_> = (1..=12).map(|v| op(MetaOp::Set, v, (0, 10))).collect();
         ops.push(op(MetaOp::Read, 99, (11, 12)));
-        assert_eq!(search_up_to(&mut ops, 1000), Answer::Unknown);
-        assert!(matches!(search(&mut ops), Answer::Stuck(_)));
+        assert_eq!(search_up_to(&mut ops, 1000), SearchResult::Unknown);
+        assert!(matches!(search(&mut ops), SearchResult::Stuck(_)));
     }
 
     #[test]
@@ -294,6 +295,6 @@ mod tests {
             });
         }
         ops.push(Operation { open: true, ..op(MetaOp::Set, 7, (3, 4)) });
-        assert_eq!(search(&mut ops), Answer::Fits);
+        assert_eq!(search(&mut ops), SearchResult::Fits);
     }
 }

@@ -1,5 +1,5 @@
 //! Where logs start: DeleteRecords and retention take nothing early, and what they took is served to
-//! nobody who asks later.
+//! no later request.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use super::{
 #[derive(Debug, Clone, Copy)]
 struct Cut {
     t: (u64, u64),
-    /// What lies below may go from the moment it was asked for.
+    /// What lies below may go from the moment it was requested.
     bound: i64,
-    /// The log start that was answered.
-    told: Option<i64>,
+    /// The log start that was returned.
+    reported: Option<i64>,
 }
 
 /// A read that says where a log starts, or that gave out `offset`.
 #[derive(Debug, Clone, Copy)]
-struct Saw {
+struct Observation {
     t: (u64, u64),
     offset: i64,
 }
@@ -32,8 +32,8 @@ struct Saw {
 pub(super) struct Cuts {
     /// By partition.
     cuts: BTreeMap<u32, Vec<Cut>>,
-    /// By partition: the lowest offset of a read that was asked of the broker then.
-    reads: BTreeMap<u32, Vec<Saw>>,
+    /// By partition: the lowest offset of a read that was requested from the broker then.
+    reads: BTreeMap<u32, Vec<Observation>>,
     /// From when to when nodes may have forgotten where logs start.
     forgot: Vec<(u64, u64)>,
 }
@@ -48,19 +48,21 @@ impl Cuts {
         }
     }
 
-    /// What may be gone at `t`, because somebody asked for it: all below.
-    fn asked(&self, tp: u32, t: u64) -> i64 {
+    /// What may be gone at `t`, because a client requested it: all below.
+    fn deletable_below(&self, tp: u32, t: u64) -> i64 {
         let cuts = self.cuts.get(&tp).map_or(&[][..], Vec::as_slice);
         cuts.iter().filter(|c| c.t.0 <= t).map(|c| c.bound).max().unwrap_or(0)
     }
 
-    /// What was certainly gone when a read began that ended at `t.1`: an answer before, by nodes
+    /// What was certainly gone when a read began that ended at `t.1`: a response before, by nodes
     /// that cannot have forgotten it.
     fn gone(&self, tp: u32, t: (u64, u64)) -> Option<(u64, i64)> {
         let forgot = self.forgot.iter().filter(|(from, _)| *from <= t.1).map(|(_, to)| *to).max();
         let cuts = self.cuts.get(&tp).map_or(&[][..], Vec::as_slice);
         let certain = cuts.iter().filter(|c| c.t.1 < t.0 && forgot.is_none_or(|f| f < c.t.0));
-        certain.filter_map(|c| c.told.map(|told| (c.t.1, told))).max_by_key(|(_, told)| *told)
+        certain
+            .filter_map(|c| c.reported.map(|reported| (c.t.1, reported)))
+            .max_by_key(|(_, reported)| *reported)
     }
 }
 
@@ -68,7 +70,7 @@ impl Checker {
     pub(super) fn delete_records(&mut self, cut: &DeleteRecords<'_>) -> Result<(), HistoryError> {
         let tp = self.tp(&cut.tp)?;
         let t = in_order("delete_records.t", cut.t)?;
-        let told = cut.ok.map(|ok| not_negative("delete_records.ok", ok)).transpose()?;
+        let reported = cut.ok.map(|ok| not_negative("delete_records.ok", ok)).transpose()?;
         let count = [cut.ok.is_some(), cut.fail.is_some(), cut.info.is_some()];
         if count.iter().filter(|c| **c).count() > 1 {
             let rule = "at most one of ok, fail, info is allowed";
@@ -78,21 +80,21 @@ impl Checker {
         if cut.fail.is_some() {
             return Ok(());
         }
-        let bound = match (cut.before, told) {
-            (-1, Some(told)) => told,
+        let bound = match (cut.before, reported) {
+            (-1, Some(reported)) => reported,
             (-1, None) => i64::MAX,
             (before, _) => not_negative("delete_records.before", before)?,
         };
-        let done = Cut { t, bound, told };
+        let done = Cut { t, bound, reported };
         self.cuts.cuts.entry(tp).or_default().push(done);
         Ok(())
     }
 
-    /// Notes what a poll was given, if it was asked of the broker then.
+    /// Notes what a poll was given, if it was requested from the broker then.
     pub(super) fn direct(&mut self, tp: u32, poll: &Poll<'_>) {
         let lowest = poll.r.iter().map(|(offset, _)| *offset).min();
         if let Some(offset) = lowest.filter(|_| poll.direct) {
-            self.cuts.reads.entry(tp).or_default().push(Saw { t: poll.t, offset });
+            self.cuts.reads.entry(tp).or_default().push(Observation { t: poll.t, offset });
         }
     }
 
@@ -106,7 +108,7 @@ impl Checker {
     /// Whether the record at `offset` may be gone from the start of its log at `t`. `sent`: what is
     /// known of it.
     pub(super) fn may_be_gone(&self, tp: u32, offset: i64, sent: Option<&Sent>, t: u64) -> bool {
-        if self.run.retention || offset < self.cuts.asked(tp, t) {
+        if self.run.retention || offset < self.cuts.deletable_below(tp, t) {
             return true;
         }
         let topic = self.partitions.get(tp as usize).and_then(|p| self.topics.get(&p.topic));
@@ -122,37 +124,38 @@ pub(super) fn settle(checker: &mut Checker, by_value: &ByValue) {
     let mut looked = 0;
     for (tp, part) in (0_u32..).zip(&checker.partitions) {
         let mut starts: Vec<_> =
-            part.ends.iter().map(|e| Saw { t: e.t, offset: e.start }).collect();
+            part.ends.iter().map(|e| Observation { t: e.t, offset: e.start }).collect();
         let scans = part.scans.values().filter_map(|s| {
-            s.done.map(|(start, _)| Saw { t: s.t.unwrap_or((0, u64::MAX)), offset: start })
+            s.done.map(|(start, _)| Observation { t: s.t.unwrap_or((0, u64::MAX)), offset: start })
         });
         starts.extend(scans);
         let reads = checker.cuts.reads.get(&tp).map_or(&[][..], Vec::as_slice);
         if checker.shrinks(tp) {
             looked += starts.len() + reads.len();
         }
-        let late = starts.iter().chain(reads).filter_map(|saw| late(checker, tp, saw));
+        let late =
+            starts.iter().chain(reads).filter_map(|observation| late(checker, tp, observation));
         found.extend(late.map(|f| (tp, f)));
         found.extend(early(checker, tp, part, &starts, by_value).map(|f| (tp, f)));
     }
     if looked > 0 {
-        checker.verdict.saw(Point::Retention, looked as u64);
+        checker.verdict.count_checked(Point::Retention, looked as u64);
     }
     for (tp, f) in found {
-        f.tell(&mut checker.verdict, &checker.partitions[tp as usize]);
+        f.report(&mut checker.verdict, &checker.partitions[tp as usize]);
     }
 }
 
 /// A log that starts, or a read that was given a record, below what was gone before.
-fn late(checker: &Checker, tp: u32, saw: &Saw) -> Option<Found> {
+fn late(checker: &Checker, tp: u32, observation: &Observation) -> Option<Found> {
     let grace = checker.run.live_ms.saturating_mul(1000);
-    let (t, start) = checker.cuts.gone(tp, saw.t)?;
-    if saw.offset >= start || checker.cluster.may_be_stale(saw.t, grace) {
+    let (t, start) = checker.cuts.gone(tp, observation.t)?;
+    if observation.offset >= start || checker.cluster.may_be_stale(observation.t, grace) {
         return None;
     }
-    let why = format!("was served at {:?}, and at {t} the log started at {start}", saw.t);
-    let mut found = Found::at(Point::Retention, saw.offset, 0, why);
-    found.during((t, saw.t.1));
+    let why = format!("was served at {:?}, and at {t} the log started at {start}", observation.t);
+    let mut found = Found::at(Point::Retention, observation.offset, 0, why);
+    found.during((t, observation.t.1));
     Some(found)
 }
 
@@ -161,17 +164,17 @@ fn early(
     checker: &Checker,
     tp: u32,
     part: &Partition,
-    starts: &[Saw],
+    starts: &[Observation],
     by_value: &ByValue,
 ) -> Option<Found> {
     // The earliest time of each start says most.
     let mut first: BTreeMap<i64, u64> = BTreeMap::new();
-    for saw in starts {
-        let t = first.entry(saw.offset).or_insert(saw.t.1);
-        *t = saw.t.1.min(*t);
+    for observation in starts {
+        let t = first.entry(observation.offset).or_insert(observation.t.1);
+        *t = observation.t.1.min(*t);
     }
     first.into_iter().find_map(|(start, t)| {
-        let from = checker.cuts.asked(tp, t);
+        let from = checker.cuts.deletable_below(tp, t);
         let gone = part.values.range(from, start).find(|(offset, value)| {
             let sent = by_value.get(value).map(|at| &checker.sends[*at as usize]);
             !checker.may_be_gone(tp, *offset, sent, t)

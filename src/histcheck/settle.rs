@@ -62,21 +62,21 @@ impl Checker {
             let promise = self.topics.get(&part.topic).copied();
             if let Some(promise) = promise.filter(|p| p.compacted) {
                 let (looked, found) = compaction::judge(&self, part, promise, &by_value);
-                self.verdict.saw(Point::Compaction, looked);
-                found.into_iter().for_each(|f| f.tell(&mut self.verdict, part));
+                self.verdict.count_checked(Point::Compaction, looked);
+                found.into_iter().for_each(|f| f.report(&mut self.verdict, part));
             }
             let acked = sends.iter().filter(|s| s.offset >= 0).count() * part.scans.len();
             if acked > 0 {
-                self.verdict.saw(Point::Lost, acked as u64);
+                self.verdict.count_checked(Point::Lost, acked as u64);
             }
             kept(&self, part, sends, known)
                 .into_iter()
-                .for_each(|f| f.tell(&mut self.verdict, part));
+                .for_each(|f| f.report(&mut self.verdict, part));
             let late = behind(&self, tp as u32, part, sends);
             if !part.ends.is_empty() {
-                self.verdict.saw(Point::RealTime, part.ends.len() as u64);
+                self.verdict.count_checked(Point::RealTime, part.ends.len() as u64);
             }
-            late.into_iter().for_each(|f| f.tell(&mut self.verdict, part));
+            late.into_iter().for_each(|f| f.report(&mut self.verdict, part));
             // Each replica is compacted in its own time.
             if !promise.is_some_and(|t| t.compacted) {
                 cluster::settle_copies(part, promise.map(|t| t.replicas), &mut self.verdict);
@@ -85,10 +85,10 @@ impl Checker {
             let Some(min_isr) = promise.map(|t| t.min_isr) else { continue };
             for sent in sends.iter().filter(|s| s.offset >= 0) {
                 let Some(enough) = part.cluster.enough(sent.offset, min_isr) else { continue };
-                self.verdict.saw(Point::InSync, 1);
+                self.verdict.count_checked(Point::InSync, 1);
                 if !enough {
                     let why = format!("acknowledged with fewer than {min_isr} in sync");
-                    Found::of(Point::InSync, sent, why).tell(&mut self.verdict, part);
+                    Found::of(Point::InSync, sent, why).report(&mut self.verdict, part);
                 }
             }
         }
@@ -136,14 +136,14 @@ impl Checker {
                 seen += 1;
                 let Some(at) = by_value.get(&value).map(|at| *at as usize) else {
                     let found = Found::at(Point::Phantom, offset, value, "was never sent".into());
-                    found.tell(&mut self.verdict, part);
+                    found.report(&mut self.verdict, part);
                     continue;
                 };
                 let sent = &self.sends[at];
                 let who = format!("{}/{}", self.names.name(sent.producer), sent.n);
                 for (point, why) in strange(sent, tp, offset, first[at], self.run.idempotent) {
                     let found = Found::at(point, offset, value, format!("{who} {why}"));
-                    found.tell(&mut self.verdict, part);
+                    found.report(&mut self.verdict, part);
                 }
                 first[at] = offset;
                 let before = newest.insert(sent.producer, (sent.n, offset));
@@ -151,13 +151,13 @@ impl Checker {
                     let why = format!("{who} comes after {n}, which is at {o}");
                     let mut found = Found::at(Point::Order, offset, value, why);
                     found.from = o;
-                    found.tell(&mut self.verdict, part);
+                    found.report(&mut self.verdict, part);
                 }
             }
         }
         for point in [Point::Phantom, Point::FailedAppears, Point::Duplicate, Point::Order] {
             if seen > 0 {
-                self.verdict.saw(point, seen);
+                self.verdict.count_checked(point, seen);
             }
         }
     }
@@ -175,7 +175,7 @@ impl Checker {
             };
             let who = self.names.name(gap.consumer);
             let why = format!("was not given to {who}, which went from {} to {}", gap.from, gap.to);
-            Found::at(Point::Delivery, offset, value, why).tell(&mut self.verdict, part);
+            Found::at(Point::Delivery, offset, value, why).report(&mut self.verdict, part);
         }
         for ((group, tp), delivered) in &self.groups {
             let part = &self.partitions[*tp as usize];
@@ -193,7 +193,7 @@ impl Checker {
             for (offset, value) in skipped {
                 let why =
                     format!("was given to nobody in {name}, which is at {}", delivered.commit);
-                Found::at(Point::Delivery, offset, value, why).tell(&mut self.verdict, part);
+                Found::at(Point::Delivery, offset, value, why).report(&mut self.verdict, part);
             }
         }
     }
@@ -203,7 +203,7 @@ impl Checker {
 #[derive(Clone, Copy)]
 pub(super) struct Known<'a> {
     by_value: &'a ByValue,
-    fates: &'a [txns::Fate],
+    fates: &'a [txns::TxnOutcome],
 }
 
 impl Known<'_> {
@@ -219,7 +219,7 @@ impl Known<'_> {
 
     /// Whether no transaction stands between the record and a reader of committed data.
     fn stands(&self, sent: &Sent) -> bool {
-        self.fates.get(sent.txn as usize).is_none_or(|f| *f == txns::Fate::Committed)
+        self.fates.get(sent.txn as usize).is_none_or(|f| *f == txns::TxnOutcome::Committed)
     }
 }
 
@@ -271,7 +271,7 @@ impl Found {
         self.times = Some(t);
     }
 
-    pub(super) fn tell(self, verdict: &mut Verdict, part: &Partition) {
+    pub(super) fn report(self, verdict: &mut Verdict, part: &Partition) {
         let window = Window {
             values: self.value.into_iter().collect(),
             times: self.times,
@@ -327,15 +327,15 @@ fn kept(checker: &Checker, part: &Partition, sends: &[Sent], known: Known<'_>) -
     out
 }
 
-/// Answers of ListOffsets that are behind what was seen before they were asked for.
+/// Responses of ListOffsets that are behind what was seen before they were requested.
 fn behind(checker: &Checker, tp: u32, part: &Partition, sends: &[Sent]) -> Vec<Found> {
     if part.ends.is_empty() {
         return Vec::new();
     }
     let acks = sends.iter().filter(|s| s.offset >= 0).map(|s| (s.completed, s.offset + 1));
-    let told = part.ends.iter().map(|e| (e.t.1, e.end));
-    let ends = highest(acks.chain(told).chain(part.polled.iter().copied()).collect());
-    // A leader may die that alone knew of a start which nobody answered for: `retention` judges
+    let reported = part.ends.iter().map(|e| (e.t.1, e.end));
+    let ends = highest(acks.chain(reported).chain(part.polled.iter().copied()).collect());
+    // A leader may die that alone knew of a start which was not acknowledged: `retention` judges
     // those that were.
     let starts = part.ends.iter().filter(|_| !checker.shrinks(tp));
     let starts = highest(starts.map(|e| (e.t.1, e.start)).collect());
@@ -344,8 +344,8 @@ fn behind(checker: &Checker, tp: u32, part: &Partition, sends: &[Sent]) -> Vec<F
     let mut out = Vec::new();
     for seen in part.ends.iter().filter(fresh) {
         for (what, known, is) in [("end", &ends, seen.end), ("start", &starts, seen.start)] {
-            let asked = seen.t.0.saturating_sub(checker.run.handover_ms.saturating_mul(1000));
-            let before = known.partition_point(|(t, _)| *t < asked);
+            let earliest = seen.t.0.saturating_sub(checker.run.handover_ms.saturating_mul(1000));
+            let before = known.partition_point(|(t, _)| *t < earliest);
             let Some((t, was)) = before.checked_sub(1).map(|at| known[at]) else { continue };
             if was > is {
                 let why = format!("was the {what}, and later {is} is");

@@ -160,7 +160,8 @@ fn a_good_run_passes_and_every_point_was_looked_at() {
 
 #[test]
 fn what_kafka_may_do_passes() {
-    // An unanswered send may be there or not; a batch of another producer may come in between.
+    // A send without a response may be there or not; a batch of another producer may come in
+    // between.
     let there = [unknown("z", 0), unknown("z", 1), poll("d", 150, &[(1, "b/0"), (2, "a/1")])];
     assert!(judge(&and(&there)).unwrap().passed());
     // Offsets without records (control batches) are no gap.

@@ -1,4 +1,4 @@
-//! Transactions: all of one or nothing, never before its commit was asked for, never by a producer
+//! Transactions: all of one or nothing, never before its commit was requested, never by a producer
 //! that was fenced.
 //!
 //! If a transaction's outcome is unknown, a complete `read_committed` scan has all of its records
@@ -15,10 +15,10 @@ use super::{
 
 /// What became of a transaction, once everything is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// Its producer was told so, or a reader of committed data saw a part of it.
+pub(super) enum TxnOutcome {
+    /// Its producer got that response, or a reader of committed data saw a part of it.
     Committed,
-    /// Its producer was told so, or never asked for a commit.
+    /// Its producer got that response, or never requested a commit.
     Aborted,
     /// Nobody knows, and nobody saw any of it.
     Unknown,
@@ -35,14 +35,14 @@ pub(super) struct Ended {
 }
 
 impl Ended {
-    /// When its end was answered.
+    /// When its end was acknowledged.
     pub(super) fn completed(&self) -> u64 {
         if self.end == End::Commit { self.t.1 } else { u64::MAX }
     }
 }
 
-/// A producer, and when it asked for its epoch and had it.
-type Got = (u32, (u64, u64));
+/// A producer, and when it requested its epoch and had it.
+type EpochGrant = (u32, (u64, u64));
 
 /// All transactions.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ pub(super) struct Txns {
     names: Vec<String>,
     pub(super) ends: BTreeMap<u32, Ended>,
     /// By transactional id: producers and when they got their epoch.
-    inits: BTreeMap<u32, Vec<Got>>,
+    inits: BTreeMap<u32, Vec<EpochGrant>>,
     /// What readers of committed data were given: when first.
     shown: HashMap<u64, u64>,
 }
@@ -104,17 +104,17 @@ impl Checker {
 }
 
 /// Judges all transactions but for what is missing of committed ones (that is said of each scan),
-/// and tells the fate of each.
-pub(super) fn settle(checker: &mut Checker, by_value: &ByValue) -> Vec<Fate> {
-    let told = |txn: usize| {
+/// and returns the outcome of each.
+pub(super) fn settle(checker: &mut Checker, by_value: &ByValue) -> Vec<TxnOutcome> {
+    let describe = |txn: usize| {
         let ended = u32::try_from(txn).ok().and_then(|id| checker.txns.ends.get(&id));
         match ended.map(|e| e.end) {
-            Some(End::Commit) => Fate::Committed,
-            Some(End::Info) => Fate::Unknown,
-            Some(End::Abort) | None => Fate::Aborted,
+            Some(End::Commit) => TxnOutcome::Committed,
+            Some(End::Info) => TxnOutcome::Unknown,
+            Some(End::Abort) | None => TxnOutcome::Aborted,
         }
     };
-    let mut fates: Vec<_> = (0..checker.txns.names.len()).map(told).collect();
+    let mut fates: Vec<_> = (0..checker.txns.names.len()).map(describe).collect();
     let mut found = Vec::new();
     let mut looked = 0;
     for (value, first) in &checker.txns.shown {
@@ -126,7 +126,7 @@ pub(super) fn settle(checker: &mut Checker, by_value: &ByValue) -> Vec<Fate> {
         let offset = sent.offset.max(0);
         let name = &checker.txns.names[sent.txn as usize];
         match (*fate, checker.txns.ends.get(&sent.txn)) {
-            (Fate::Aborted, Some(_)) => {
+            (TxnOutcome::Aborted, Some(_)) => {
                 let why = format!("was read as committed, and its transaction {name} aborted");
                 found.push((sent.tp, Found::at(Point::Transactions, offset, *value, why)));
             }
@@ -138,20 +138,20 @@ pub(super) fn settle(checker: &mut Checker, by_value: &ByValue) -> Vec<Fate> {
                 let why = format!("was read as committed before {name} asked for its commit");
                 found.push((sent.tp, Found::at(Point::Transactions, offset, *value, why)));
             }
-            (_, Some(_)) => *fate = Fate::Committed,
+            (_, Some(_)) => *fate = TxnOutcome::Committed,
         }
     }
     let verdict = &mut checker.verdict;
     if looked > 0 {
-        verdict.saw(Point::Transactions, looked);
+        verdict.count_checked(Point::Transactions, looked);
     }
     found.sort_by_key(|(tp, f)| (*tp, f.offset()));
-    found.into_iter().for_each(|(tp, f)| f.tell(verdict, &checker.partitions[tp as usize]));
+    found.into_iter().for_each(|(tp, f)| f.report(verdict, &checker.partitions[tp as usize]));
     fenced(checker);
     fates
 }
 
-/// Commits that were asked for after another producer had the transactional id.
+/// Commits that were requested after another producer had the transactional id.
 fn fenced(checker: &mut Checker) {
     let txns = &checker.txns;
     for (id, inits) in &txns.inits {

@@ -9,7 +9,7 @@ pub enum Point {
     Lost = 1,
     /// A record that nobody sent, or that was sent elsewhere.
     Phantom = 2,
-    /// A record whose producer was told that it certainly failed.
+    /// A record whose producer got the response that it certainly failed.
     FailedAppears = 3,
     /// One offset, two records.
     Inconsistent = 4,
@@ -19,7 +19,7 @@ pub enum Point {
     Order = 6,
     /// A consumer was moved over records or back, or a group's commit skipped some.
     Delivery = 7,
-    /// A later answer is behind an earlier one, or marks contradict each other.
+    /// A later response is behind an earlier one, or marks contradict each other.
     RealTime = 8,
     /// A transaction that is torn, or seen although it is aborted or not yet committed, or that a
     /// fenced producer committed.
@@ -139,7 +139,7 @@ pub struct Verdict {
     pub violations: Vec<Violation>,
     /// How many there are of each point.
     pub counts: BTreeMap<Point, u64>,
-    /// How many observations each point was held against; none means that it is not proved.
+    /// How many observations each point was checked against; none means that it is not proved.
     pub observed: BTreeMap<Point, u64>,
     /// Keys of the metadata whose search was given up: nothing is proved of these.
     pub undecided: Vec<String>,
@@ -161,7 +161,7 @@ impl Verdict {
         self.counts.is_empty()
     }
 
-    pub(super) fn saw(&mut self, point: Point, count: u64) {
+    pub(super) fn count_checked(&mut self, point: Point, count: u64) {
         *self.observed.entry(point).or_default() += count;
     }
 

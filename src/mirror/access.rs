@@ -127,8 +127,8 @@ impl Access {
         let entries = changes(&self.quotas, &there, &known);
         if !entries.is_empty() {
             let request = AlterClientQuotasRequest { entries, validate_only: false };
-            let answer = here.ask(&request, |_| ErrorCode::None).await?;
-            for entry in answer.entries {
+            let response = here.call(&request, |_| ErrorCode::None).await?;
+            for entry in response.entries {
                 AdminError::check(entry.error_code, entry.error_message)?;
             }
         }
@@ -138,7 +138,7 @@ impl Access {
 }
 
 /// The configs that are set for groups or client metrics subscriptions, by name and key.
-pub async fn resource_configs(
+pub(crate) async fn resource_configs(
     admin: &mut Admin,
     kind: Kind,
 ) -> Result<BTreeMap<(String, String), String>, AdminError> {
@@ -188,10 +188,10 @@ fn missing(all: &Rules, others: &Rules) -> Rules {
 /// All quotas of a cluster.
 pub async fn quotas(admin: &mut Admin) -> Result<Quotas, AdminError> {
     let request = DescribeClientQuotasRequest { components: Vec::new(), strict: false };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
     let mut all = Quotas::new();
-    for entry in answer.entries.unwrap_or_default() {
+    for entry in response.entries.unwrap_or_default() {
         let names = entry.entity.into_iter().map(|e| (e.entity_type, e.entity_name));
         let clients: Clients = names.collect();
         all.extend(entry.values.into_iter().map(|v| ((clients.clone(), v.key), v.value)));
@@ -235,12 +235,12 @@ mod tests {
         let before = Quotas::from([(at("a", "x"), 1.0), (at("b", "x"), 2.0)]);
         let there = Quotas::from([(at("a", "x"), 1.0), (at("c", "x"), 3.0)]);
         let known = Quotas::from([(at("a", "x"), 5.0), (at("b", "x"), 2.0), (at("own", "x"), 9.0)]);
-        let told: Vec<_> = changes(&before, &there, &known)
+        let reported: Vec<_> = changes(&before, &there, &known)
             .into_iter()
             .map(|e| (e.entity[0].entity_name.clone().unwrap(), e.ops[0].value, e.ops[0].remove))
             .collect();
         let want = [("a", 1.0, false), ("b", 0.0, true), ("c", 3.0, false)];
-        assert_eq!(told, want.map(|(user, value, gone)| (user.to_owned(), value, gone)));
+        assert_eq!(reported, want.map(|(user, value, gone)| (user.to_owned(), value, gone)));
         assert!(changes(&there, &there, &there).is_empty());
     }
 }

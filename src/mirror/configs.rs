@@ -93,8 +93,8 @@ fn values(entries: &[Entry], keep: impl Fn(&Entry) -> bool) -> Values {
     selected.filter_map(|e| Some((e.name.clone(), e.value.clone()?))).collect()
 }
 
-/// The values that a topic goes by, in this version's terms and without the fence, and what had to
-/// change for that.
+/// The effective values of a topic, converted to this version and without the fence, and what had
+/// to change for that.
 pub(super) fn effective(entries: &[Entry]) -> (Values, Vec<String>) {
     let mut all = values(entries, |_| true);
     let is_fenced = fence::is_set(&all);

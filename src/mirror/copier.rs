@@ -1,6 +1,6 @@
 //! What one broker does for a mirror as a whole: makes the topics, and keeps settings, rules, quotas and
 //! groups as they are at the source. Records are the leaders' affair. It remembers only what saves
-//! questions: another broker can go on at any time. Uses `admin`.
+//! requests: another broker can go on at any time. Uses `admin`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use super::{
     replicas, schemas,
     shortfalls::Shortfalls,
     source,
-    state::{self, POSTPONED, SOURCE_ID, answered},
+    state::{self, POSTPONED, SOURCE_ID, known_offsets},
     transactions::Origins,
     view::View,
 };
@@ -134,13 +134,13 @@ impl Copier {
 
         let why = error.to_string();
         let progress = &mut self.progress;
-        let mut told = Ok(());
+        let mut result = Ok(());
         if matches!(error, SourceError::Replaced(_)) {
-            told = progress.shortfalls.publish_stop(&mut progress.here, &why).await;
+            result = progress.shortfalls.publish_stop(&mut progress.here, &why).await;
         } else if promoting {
-            told = progress.promotion.wait(&mut progress.here, &Wait::new(why.as_str())).await;
+            result = progress.promotion.wait(&mut progress.here, &Wait::new(why.as_str())).await;
         }
-        Err(match told {
+        Err(match result {
             Ok(()) => why,
             Err(e) => format!("{why}; failed to store that for vltava mirror: {e}"),
         })
@@ -310,8 +310,8 @@ impl Progress {
         let (all, from_ms) = (partitions(there, &topics), now_ms());
         // Partitions without a leader would hold up the round until the request times out.
         let led = |cluster| leaders(cluster, &all).into_values().flatten().collect();
-        let mut source = answered(source.client().offsets(&led(there), LATEST).await?);
-        let own = answered(self.here.offsets(&led(here), LATEST).await?);
+        let mut source = known_offsets(source.client().offsets(&led(there), LATEST).await?);
+        let own = known_offsets(self.here.offsets(&led(here), LATEST).await?);
         let unknown = all.iter().filter(|tp| !source.contains_key(tp));
         let unknown: BTreeSet<_> = unknown.map(|tp| &tp.topic).collect();
         source.retain(|tp, _| !unknown.contains(&tp.topic));
@@ -324,7 +324,7 @@ impl Progress {
                     notes.extend(is_stale.then(|| format!("topic {topic} {STALE_NOTICE}")));
                     self.freshness.stored(&topic, value);
                 }
-                Err(e @ AdminError::Refused { .. }) => {
+                Err(e @ AdminError::Rejected { .. }) => {
                     notes.push(format!("failed to set {CAUGHT_UP} of topic {topic}: {e}"));
                 }
                 Err(e) => return Err(e),
@@ -338,7 +338,7 @@ impl Progress {
         source: &mut View<'_>,
         all: &BTreeSet<TopicPartition>,
     ) -> Result<(), AdminError> {
-        let own = answered(self.here.offsets(all, LATEST).await?);
+        let own = known_offsets(self.here.offsets(all, LATEST).await?);
         let has = |[_, ends]: &mut [Offsets; 2]| {
             ends.iter().all(|(tp, end)| own.get(tp).is_none_or(|own| own >= end))
         };
@@ -349,8 +349,8 @@ impl Progress {
             self.complete = first;
         }
         if self.awaited.is_none() {
-            let first = answered(source.client().offsets(all, LATEST).await?);
-            let second = answered(source.client().offsets(all, LATEST).await?);
+            let first = known_offsets(source.client().offsets(all, LATEST).await?);
+            let second = known_offsets(source.client().offsets(all, LATEST).await?);
             self.awaited = (second.len() == all.len()).then_some([first, second]);
         }
         if let Some([first, _]) = self.awaited.take_if(has) {
@@ -411,9 +411,9 @@ impl Progress {
         let topics = new.into_iter().map(topic).collect();
         let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
         let first = |code: Option<ErrorCode>| code.unwrap_or(ErrorCode::None);
-        let answer =
-            self.here.ask(&request, |r| first(r.topics.first().map(|t| t.error_code))).await?;
-        for t in answer.topics {
+        let response =
+            self.here.call(&request, |r| first(r.topics.first().map(|t| t.error_code))).await?;
+        for t in response.topics {
             match AdminError::check(t.error_code, t.error_message) {
                 Ok(()) => {
                     let retention = there.get(&t.name).and_then(|t| t.tombstone_retention_ms());
@@ -441,8 +441,8 @@ impl Progress {
             transaction_timeout_ms: i32::MAX,
             ..Default::default()
         };
-        let answer = source.client().ask(&request, |r| r.error_code).await?;
-        Ok(answer.producer_id.max(0))
+        let response = source.client().call(&request, |r| r.error_code).await?;
+        Ok(response.producer_id.max(0))
     }
 
     async fn grow(
@@ -455,9 +455,9 @@ impl Progress {
         let request =
             CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
         let first = |code: Option<ErrorCode>| code.unwrap_or(ErrorCode::None);
-        let answer =
-            self.here.ask(&request, |r| first(r.results.first().map(|t| t.error_code))).await?;
-        for t in answer.results {
+        let response =
+            self.here.call(&request, |r| first(r.results.first().map(|t| t.error_code))).await?;
+        for t in response.results {
             if let Err(e) = AdminError::check(t.error_code, t.error_message) {
                 notes.push(format!("new partitions of topic {} are not mirrored: {e}", t.name));
             }
@@ -537,7 +537,7 @@ pub async fn copies(
 }
 
 /// The topics of `here` that have an origin under `key`.
-pub async fn origins(
+pub(crate) async fn origins(
     admin: &mut Admin,
     here: &MetadataResponse,
     key: &str,
@@ -563,9 +563,9 @@ pub async fn topic_values(
         return Ok(BTreeMap::new());
     }
     let request = DescribeConfigsRequest { resources, ..Default::default() };
-    let answer = admin.ask(&request, |_| ErrorCode::None).await?;
+    let response = admin.call(&request, |_| ErrorCode::None).await?;
     let mut values = BTreeMap::new();
-    for result in answer.results {
+    for result in response.results {
         // It was deleted since the metadata was read.
         if result.error_code != ErrorCode::UnknownTopicOrPartition {
             AdminError::check(result.error_code, result.error_message)?;

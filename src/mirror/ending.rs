@@ -1,4 +1,5 @@
-//! How a copy becomes a cluster of its own. Nothing is asked of the source, which may be gone. Uses `admin`.
+//! How a copy becomes a cluster of its own. No request goes to the source, which may be gone. Uses
+//! `admin`.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,7 +11,7 @@ use super::{
     named,
     promotion::DIFFERS,
     source,
-    state::{self, answered},
+    state::{self, known_offsets},
     transactions::{Origins, Transactions, UNPROVEN},
     watch::WATCH_MS,
 };
@@ -42,7 +43,7 @@ pub struct Ending {
 
 /// So long it waits for partitions that have no leader, or too few replicas in sync: clients need the
 /// others.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A line for each compacted copy that may have missed tombstones or markers.
 async fn in_doubt(
@@ -98,10 +99,10 @@ impl Ending {
         let origins = origins(here, &known, ORIGIN).await?;
         let all = partitions(&known, &origins.keys().cloned().collect());
         let led: BTreeSet<_> = leaders(&known, &all).into_values().flatten().collect();
-        let ends = answered(here.offsets(&led, LATEST).await?);
+        let ends = known_offsets(here.offsets(&led, LATEST).await?);
         let is_settled =
             self.ends.replace(ends.clone()).as_ref() == Some(&ends) && ends.len() == all.len();
-        let is_late = self.begun.elapsed() >= PATIENCE;
+        let is_late = self.begun.elapsed() >= TIMEOUT;
         if !is_settled && !is_late {
             return Ok(());
         }

@@ -24,12 +24,12 @@ use crate::{
 const FENCE: [(&str, &str); 2] = [("max.message.bytes", "78"), ("compression.type", "gzip")];
 
 /// Whether a topic with these configs is fenced.
-pub fn is_set(values: &Values) -> bool {
+pub(crate) fn is_set(values: &Values) -> bool {
     FENCE.iter().all(|(key, value)| values.get(*key).is_some_and(|set| set == value))
 }
 
 /// Whether the fence overwrites this config.
-pub fn has_key(name: &str) -> bool {
+pub(crate) fn has_key(name: &str) -> bool {
     FENCE.iter().any(|(key, _)| *key == name)
 }
 
@@ -47,7 +47,7 @@ impl Fence {
 
     /// Fences the source of each copy. After an error, [`Fence::lift`] undoes what was done.
     pub async fn set(&mut self, here: &mut Admin) -> Result<(), AdminError> {
-        // Topic ids tell below whether it is the source.
+        // Topic ids show below whether it is the source.
         let mut remote = Remote::new(self.source.manager());
         let view = remote.view(None).await;
         let mut view = view.map_err(|e| AdminError::usage(e.to_string()))?;
@@ -93,7 +93,7 @@ impl Fence {
             let done =
                 self.source.alter_configs(Kind::Topic, [(name.clone(), fence.to_vec())]).await;
             // Without a response it may have been applied.
-            if !matches!(done, Err(AdminError::Refused { .. })) {
+            if !matches!(done, Err(AdminError::Rejected { .. })) {
                 let is_own = |source| source == ConfigSource::Topic.code();
                 let undo = entries
                     .into_iter()

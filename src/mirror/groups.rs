@@ -47,7 +47,7 @@ impl Groups {
                     continue;
                 }
                 // One group must not hold up the others. `promote` reports it.
-                Err(AdminError::Refused { .. } | AdminError::Unsupported(_)) => continue,
+                Err(AdminError::Rejected { .. } | AdminError::Unsupported(_)) => continue,
                 Err(e) => return Err(e),
             };
             let known = self.0.entry(id.clone()).or_default();
@@ -103,7 +103,8 @@ fn owned((tp, at): (&TopicPartition, &Committed)) -> (TopicPartition, Committed)
     (tp.clone(), at.clone())
 }
 
-/// The offsets in partitions that are copied, none beyond what is here: a consumer would begin anew.
+/// The offsets in partitions that are copied, none beyond what is here: a consumer would start
+/// over.
 fn within(committed: Commits, ends: &Offsets) -> Commits {
     let bound = |(tp, at): (TopicPartition, Committed)| {
         let end = *ends.get(&tp)?;

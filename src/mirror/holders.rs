@@ -1,8 +1,8 @@
 //! The configs of a topic as each broker with a replica of it has them.
 //!
 //! A topic inherits most configs from its broker, and brokers may disagree. DescribeConfigs returns
-//! the view of whichever broker is asked, even one that has no replica. So every holder is asked,
-//! and one that does not respond is recorded as missing, not as agreeing.
+//! the view of whichever broker is queried, even one that has no replica. So every holder is
+//! queried, and one that does not respond is recorded as missing, not as agreeing.
 //!
 //! Where holders disagree, [`Described::merged`] takes the value that keeps most. A mirror topic
 //! has one value for all its replicas, and too much data is the error that can be corrected.
@@ -42,7 +42,7 @@ pub(super) fn addresses(cluster: &MetadataResponse) -> BTreeMap<i32, (String, u1
     all.filter_map(|b| Some((b.node_id, (b.host.clone(), u16::try_from(b.port).ok()?)))).collect()
 }
 
-/// Asks the holders of those of `names` that `cluster` has.
+/// Queries the holders of those of `names` that `cluster` has.
 pub(super) async fn describe(
     admin: &mut Admin,
     cluster: &MetadataResponse,
@@ -65,7 +65,7 @@ pub(super) async fn describe(
             };
             let resources = names.iter().map(resource).collect();
             let request = DescribeConfigsRequest { resources, ..Default::default() };
-            let response = match admin.ask_node(&address, &request).await {
+            let response = match admin.call_node(&address, &request).await {
                 Err(AdminError::NoNode { .. }) => break,
                 response => response?,
             };

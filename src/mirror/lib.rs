@@ -5,7 +5,8 @@
 //! * [`source`]: who leads what there, for the brokers that read it.
 //! * [`copier`]: all but the records, for the one broker that looks after it. [`plan`] says what is
 //!   missing of topics, [`configs`] of their configs; [`groups`] copies offsets, [`access`] rules and quotas.
-//!   [`holders`] asks the brokers that have a topic; [`freshness`] notices a copy that missed tombstones.
+//!   [`holders`] queries the brokers that have a topic; [`freshness`] notices a copy that missed
+//!   tombstones.
 //!   [`policies`], [`replicas`] and [`schemas`] carry over what guards the topics and their records.
 //! * [`promotion`]: when a planned switch may happen, by [`compare`]. [`fence`] stops the source's producers.
 //!   [`durability`] syncs the copy.

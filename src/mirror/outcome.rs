@@ -53,7 +53,8 @@ fn by_time(open: Data, previous_ms: Option<i64>, spans: &[Span]) -> Option<Marke
     // A transaction that began before `open` had its last record cannot be a later one, so all before it are over.
     let from =
         spans.iter().rposition(|s| s.data.is_some_and(|d| d.first_ms < open.last_ms)).unwrap_or(0);
-    // Markers are written after the producer is answered, so the previous one may be newer than `open`.
+    // Markers are written after the producer gets its response, so the previous one may be newer
+    // than `open`.
     let previous = previous_ms.and_then(|ms| {
         let is_older =
             |s: &Span| s.data.is_none_or(|d| d.first_ms < ms && d.last_ms <= open.first_ms);

@@ -36,7 +36,7 @@ pub struct Plan {
 }
 
 /// Why a topic of [`Plan::others`] is not mirrored, after its name.
-pub const fn conflict(is_copy: bool) -> &'static str {
+pub(crate) const fn conflict(is_copy: bool) -> &'static str {
     if is_copy {
         "is not mirrored: the source now has another topic of that name, and this may be the last \
          copy of the earlier one. It gives way only if it is deleted here"
@@ -69,7 +69,7 @@ pub fn select(
 }
 
 /// Whether a topic is copied: clusters keep their own state in topics that begin with `__`.
-pub fn is_copied(topic: &MetadataResponseTopic, selected: &BTreeSet<String>) -> bool {
+pub(crate) fn is_copied(topic: &MetadataResponseTopic, selected: &BTreeSet<String>) -> bool {
     let name = topic.name.as_deref().unwrap_or_default();
     let whole = topic.error_code == ErrorCode::None && !topic.partitions.is_empty();
     whole && !topic.is_internal && !name.starts_with("__") && selected.contains(name)
@@ -110,7 +110,7 @@ pub fn plan(
 }
 
 /// `topics` in portions that a controller takes at once.
-pub fn portions(topics: Vec<NewTopic>) -> Vec<Vec<NewTopic>> {
+pub(crate) fn portions(topics: Vec<NewTopic>) -> Vec<Vec<NewTopic>> {
     let (mut portions, mut partitions) = (Vec::<Vec<NewTopic>>::new(), i32::MAX);
     for topic in topics {
         partitions = partitions.saturating_add(topic.partitions);
@@ -173,7 +173,7 @@ mod tests {
         ]);
         let copies = ["more", "same", "other"].map(str::to_owned).into();
         let matching = |text| select(&there, &TopicPattern::parse(text).unwrap()).unwrap();
-        let got = plan(&there, &here, &copies, &matching(".*"));
+        let actual = plan(&there, &here, &copies, &matching(".*"));
         let new = NewTopic {
             name: "new".to_owned(),
             id: Uuid([1; 16]),
@@ -181,12 +181,12 @@ mod tests {
             replicas: 2,
             leader_epoch: 7,
         };
-        assert_eq!(got.create, [new]);
-        assert_eq!(got.grow, [("more".to_owned(), 3)]);
-        assert_eq!(got.others, ["other", "promoted"]);
-        assert_eq!(got.without_id, ["old"]);
-        let got = plan(&there, &here, &copies, &matching("(?=s).*"));
-        assert_eq!(got, Plan::default());
+        assert_eq!(actual.create, [new]);
+        assert_eq!(actual.grow, [("more".to_owned(), 3)]);
+        assert_eq!(actual.others, ["other", "promoted"]);
+        assert_eq!(actual.without_id, ["old"]);
+        let actual = plan(&there, &here, &copies, &matching("(?=s).*"));
+        assert_eq!(actual, Plan::default());
     }
 
     #[test]

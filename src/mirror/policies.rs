@@ -1,8 +1,8 @@
 //! What guards a cluster's topics: its policies, and how long it keeps deleted topics.
 //!
-//! They are copied while the mirror runs, since a failover cannot ask the source. A value that the
-//! operator has set here stays. One that the operator has deleted here stays away until a promotion:
-//! a protected topic could otherwise never be deleted and copied again.
+//! They are copied while the mirror runs, since a failover cannot query the source. A value that
+//! the operator has set here stays. One that the operator has deleted here stays away until a
+//! promotion: a protected topic could otherwise never be deleted and copied again.
 
 use super::{
     configs::{Brokers, Values},

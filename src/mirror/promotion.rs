@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// What the lines of a report start with.
-pub const WAITING: &str = "waiting: ";
+pub(crate) const WAITING: &str = "waiting: ";
 pub const DIFFERS: &str = "differs: ";
 const NOT_COMPARED: &str = "not compared: ";
 const NOTE: &str = "note: ";
@@ -45,7 +45,7 @@ const RECENT_MS: i64 = 15 * 60 * 1000;
 /// ListOffsets: the record with the largest timestamp.
 const MAX_TIMESTAMP: i64 = -3;
 
-/// What the operator asked for.
+/// What the operator requested.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Options {
@@ -54,7 +54,7 @@ pub struct Options {
     pub quiet_seconds: Option<u64>,
     /// The command gives up then. If it was killed, the broker does so a little later.
     pub timeout_seconds: Option<u64>,
-    /// Tells one attempt from the next.
+    /// Distinguishes one attempt from the next.
     pub begun_ms: i64,
 }
 
@@ -179,7 +179,7 @@ impl Promotion {
         Ok(false)
     }
 
-    /// Tells the command why there is no verdict yet.
+    /// Reports to the command why there is no verdict yet.
     pub(crate) async fn wait(&mut self, here: &mut Admin, wait: &Wait) -> Result<(), AdminError> {
         self.differences.clear();
         let report = wait.report();

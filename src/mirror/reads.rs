@@ -6,7 +6,7 @@ use crate::{
     admin::partitions::Offsets,
     admin::{
         Admin, AdminError,
-        partitions::{Answers, TopicPartition, by_topic},
+        partitions::{PartitionResults, TopicPartition, by_topic},
     },
     base::Offset,
     wire::api::{
@@ -22,8 +22,8 @@ use crate::{
 /// What one fetch reads of a partition.
 pub(super) const FETCH_BYTES: usize = 4 << 20;
 
-fn all<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, AdminError> {
-    answers.into_iter().map(|(tp, answer)| Ok((tp, answer?))).collect()
+fn all<T>(results: PartitionResults<T>) -> Result<BTreeMap<TopicPartition, T>, AdminError> {
+    results.into_iter().map(|(tp, response)| Ok((tp, response?))).collect()
 }
 
 /// Offset and timestamp of the record that ListOffsets finds for `timestamp`, where it finds one.
@@ -32,18 +32,19 @@ pub(super) async fn records_at(
     partitions: &BTreeSet<TopicPartition>,
     timestamp: i64,
 ) -> Result<BTreeMap<TopicPartition, (Offset, i64)>, AdminError> {
-    let request = |asked: &BTreeSet<TopicPartition>| {
+    let request = |requested: &BTreeSet<TopicPartition>| {
         let partition = |(partition_index, ())| ListOffsetsPartition {
             partition_index,
             timestamp,
             ..Default::default()
         };
-        let topics = by_topic(asked.iter().map(|tp| (tp, ()))).into_iter().map(|(name, list)| {
-            ListOffsetsTopic {
-                name: name.to_owned(),
-                partitions: list.into_iter().map(partition).collect(),
-            }
-        });
+        let topics =
+            by_topic(requested.iter().map(|tp| (tp, ()))).into_iter().map(|(name, list)| {
+                ListOffsetsTopic {
+                    name: name.to_owned(),
+                    partitions: list.into_iter().map(partition).collect(),
+                }
+            });
         ListOffsetsRequest {
             replica_id: -1,
             isolation_level: 0,
@@ -51,14 +52,14 @@ pub(super) async fn records_at(
             timeout_ms: 30_000,
         }
     };
-    let answers = admin.ask_leaders(partitions, request, |response| {
+    let results = admin.call_leaders(partitions, request, |response| {
         let rows = response.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p)));
         rows.map(|(t, p)| {
             (TopicPartition::new(&t.name, p.partition_index), p.error_code, (p.offset, p.timestamp))
         })
         .collect()
     });
-    let mut found = all(answers.await?)?;
+    let mut found = all(results.await?)?;
     found.retain(|_, (offset, _)| *offset >= 0);
     Ok(found)
 }
@@ -71,7 +72,7 @@ pub(super) async fn epoch_ends(
     ends_of_epochs(admin, epochs, false).await
 }
 
-/// The log end offsets of leaders whose current epochs are `epochs`; -1 where one does not tell. It
+/// The log end offsets of leaders whose current epochs are `epochs`; -1 where one reports none. It
 /// fails if a leader has another epoch.
 pub(super) async fn log_ends(
     admin: &mut Admin,
@@ -85,26 +86,26 @@ async fn ends_of_epochs(
     epochs: &BTreeMap<TopicPartition, i32>,
     are_current: bool,
 ) -> Result<Offsets, AdminError> {
-    let request = |asked: &BTreeSet<TopicPartition>| {
+    let request = |requested: &BTreeSet<TopicPartition>| {
         let partition = |(partition, leader_epoch)| OffsetForLeaderPartition {
             partition,
             leader_epoch,
             current_leader_epoch: if are_current { leader_epoch } else { -1 },
         };
-        let asked = asked.iter().filter_map(|tp| Some((tp, *epochs.get(tp)?)));
-        let topics = by_topic(asked).into_iter().map(|(name, list)| OffsetForLeaderTopic {
+        let requested = requested.iter().filter_map(|tp| Some((tp, *epochs.get(tp)?)));
+        let topics = by_topic(requested).into_iter().map(|(name, list)| OffsetForLeaderTopic {
             topic: name.to_owned(),
             partitions: list.into_iter().map(partition).collect(),
         });
         OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() }
     };
     let partitions = epochs.keys().cloned().collect();
-    let answers = admin.ask_leaders(&partitions, request, |response| {
+    let results = admin.call_leaders(&partitions, request, |response| {
         let rows = response.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p)));
         rows.map(|(t, p)| (TopicPartition::new(&t.topic, p.partition), p.error_code, p.end_offset))
             .collect()
     });
-    all(answers.await?)
+    all(results.await?)
 }
 
 /// The producers that each partition remembers.
@@ -112,17 +113,16 @@ pub(super) async fn producers(
     admin: &mut Admin,
     partitions: &BTreeSet<TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, Vec<ProducerState>>, AdminError> {
-    let request = |asked: &BTreeSet<TopicPartition>| {
-        let topics =
-            by_topic(asked.iter().map(|tp| (tp, tp.partition))).into_iter().map(|(name, list)| {
-                DescribeProducersTopic {
-                    name: name.to_owned(),
-                    partition_indexes: list.into_iter().map(|p| p.1).collect(),
-                }
-            });
+    let request = |requested: &BTreeSet<TopicPartition>| {
+        let topics = by_topic(requested.iter().map(|tp| (tp, tp.partition))).into_iter().map(
+            |(name, list)| DescribeProducersTopic {
+                name: name.to_owned(),
+                partition_indexes: list.into_iter().map(|p| p.1).collect(),
+            },
+        );
         DescribeProducersRequest { topics: topics.collect() }
     };
-    let answers = admin.ask_leaders(partitions, request, |response| {
+    let results = admin.call_leaders(partitions, request, |response| {
         let rows = response.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p)));
         rows.map(|(t, p)| {
             (
@@ -133,7 +133,7 @@ pub(super) async fn producers(
         })
         .collect()
     });
-    all(answers.await?)
+    all(results.await?)
 }
 
 /// Ends the open transaction of `producer` in one partition.
@@ -157,9 +157,9 @@ pub(super) async fn write_marker(
         }],
     };
     let one = BTreeSet::from([tp.clone()]);
-    let answers = admin.ask_leaders(&one, request, |response| {
+    let results = admin.call_leaders(&one, request, |response| {
         let topics = response.markers.into_iter().flat_map(|m| m.topics);
         topics.flat_map(|t| t.partitions).map(|p| (tp.clone(), p.error_code, ())).collect()
     });
-    all(answers.await?).map(drop)
+    all(results.await?).map(drop)
 }

@@ -5,8 +5,8 @@
 //! source's cluster id, and nothing is read from a cluster with another.
 //!
 //! A broker that is cut off from its controllers goes on naming itself as the leader. The others
-//! have fenced it, so their list of brokers differs from its own. One of them is asked for that list
-//! between two looks, in the background: a frozen one must not delay the look.
+//! have fenced it, so their list of brokers differs from its own. One of them is queried for that
+//! list between two looks, in the background: a frozen one must not delay the look.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -51,7 +51,7 @@ impl fmt::Display for SourceError {
     }
 }
 
-/// What a broker has answered to a probe.
+/// A broker's response to a probe.
 #[derive(Debug)]
 struct Probe {
     client: Admin,
@@ -61,8 +61,8 @@ struct Probe {
 }
 
 impl Probe {
-    /// Whether this broker should be asked instead of the one that gave `own`. Current metadata lists
-    /// only brokers that are current too, so if a listed one disagrees, `own` is the old one.
+    /// Whether this broker should be queried instead of the one that gave `own`. Current metadata
+    /// lists only brokers that are current too, so if a listed one disagrees, `own` is the old one.
     fn supersedes(&self, own: &MetadataResponse) -> bool {
         let brokers = broker_ids(own);
         let mut partitions = own.topics.iter().flat_map(|topic| &topic.partitions);
@@ -93,7 +93,7 @@ impl Remote {
 
         let probe = self.probe.try_join_next().and_then(Result::ok).flatten();
         if let Some(probe) = probe.as_ref().filter(|probe| probe.supersedes(&metadata)) {
-            self.admin.turn_to(&probe.address.0, probe.address.1);
+            self.admin.switch_to(&probe.address.0, probe.address.1);
             metadata = self.admin.metadata(None).await?;
         }
 
@@ -120,7 +120,7 @@ impl Remote {
         self.probe.spawn(async move {
             let request = brokers_request();
             let steps = client.steps();
-            let call = Box::pin(client.ask_node(&address, &request));
+            let call = Box::pin(client.call_node(&address, &request));
             let response = steps.within(PROBE_TIMEOUT, call).await;
             Some(Probe { response: response.ok()?.ok()?, client, broker, address })
         });
@@ -128,7 +128,7 @@ impl Remote {
 }
 
 /// The cluster id to pin for a mirror that has none, as one of Vltava 0.4.0. The topics that are
-/// copied so far, with the ids `copied`, tell whether `there` is their source.
+/// copied so far, with the ids `copied`, show whether `there` is their source.
 pub(crate) fn adopt(
     there: &MetadataResponse,
     copied: &BTreeSet<Uuid>,

@@ -49,7 +49,7 @@ pub(crate) async fn add_missing(
     }
 
     let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-    let response = here.ask(&request, |r| r.error_code).await?;
+    let response = here.call(&request, |r| r.error_code).await?;
     AdminError::check(response.error_code, response.error_message)?;
     let mut results = response.responses.into_iter().flat_map(|topic| topic.partitions);
     results.try_for_each(|p| AdminError::check(p.error_code, p.error_message))
@@ -58,7 +58,7 @@ pub(crate) async fn add_missing(
 /// The topics with a reassignment in progress.
 async fn reassigned(admin: &mut Admin) -> Result<BTreeSet<String>, AdminError> {
     let request = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
-    let response = admin.ask(&request, |r| r.error_code).await?;
+    let response = admin.call(&request, |r| r.error_code).await?;
     AdminError::check(response.error_code, response.error_message)?;
     Ok(response.topics.into_iter().map(|topic| topic.name).collect())
 }

@@ -1,5 +1,5 @@
 //! What a mirror lacks or cannot see, as it stores that for `status` and `doctor`, and for a `failover`,
-//! which cannot ask the source.
+//! which cannot query the source.
 //!
 //! A round is slowest while the source is degraded, since its requests time out. So the degraded
 //! partitions come from the source's metadata alone, each time that it is read.
@@ -73,7 +73,7 @@ impl Shortfalls {
                         format!("topics {}: grant the mirror's user Read on them", named(&hidden))
                     })
                 }
-                Err(e @ AdminError::Refused { .. }) => {
+                Err(e @ AdminError::Rejected { .. }) => {
                     Some(format!("perhaps topics that ACLs hide, which cannot be listed: {e}"))
                 }
                 // What was last found still holds.

@@ -1,4 +1,4 @@
-//! The source of a mirror, as brokers ask it who leads what. Uses `admin`.
+//! The source of a mirror, as brokers query it for leaders. Uses `admin`.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use crate::{
     wire::api::metadata::MetadataResponseBroker,
 };
 
-/// How long one question may take, in milliseconds.
-const PATIENCE_MS: u64 = 5_000;
+/// How long one request may take, in milliseconds.
+const TIMEOUT_MS: u64 = 5_000;
 
 /// A client of the source.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub struct Leaders {
 }
 
 impl Source {
-    /// Nothing is asked yet.
+    /// Sends no request yet.
     ///
     /// # Errors
     /// One line: the client's properties do not do on this node, as where a file is not there.
@@ -46,24 +46,24 @@ impl Source {
         &self.credentials
     }
 
-    /// Asks who leads what, if the source has the cluster id `pinned`.
+    /// Queries the leaders, if the source has the cluster id `pinned`.
     ///
     /// # Errors
     /// See [`SourceError`].
     pub async fn leaders(&mut self, pinned: Option<&str>) -> Result<Leaders, SourceError> {
-        let told = self.remote.view(pinned).await?.metadata();
+        let reported = self.remote.view(pinned).await?.metadata();
 
         let broker = |b: &MetadataResponseBroker| {
             Some((NodeId(b.node_id), b.host.clone(), u16::try_from(b.port).ok()?))
         };
         let mut partitions = BTreeMap::new();
-        for topic in told.topics.iter().filter(|t| !t.is_internal) {
+        for topic in reported.topics.iter().filter(|t| !t.is_internal) {
             for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
                 let leader = (NodeId(p.leader_id), p.leader_epoch);
                 partitions.insert((topic.topic_id, p.partition_index), leader);
             }
         }
-        Ok(Leaders { brokers: told.brokers.iter().filter_map(broker).collect(), partitions })
+        Ok(Leaders { brokers: reported.brokers.iter().filter_map(broker).collect(), partitions })
     }
 }
 
@@ -85,16 +85,16 @@ pub fn client(mirror: &Mirror) -> Result<(Admin, Credentials), AdminError> {
     let all: BTreeMap<String, String> = serde_json::from_str(&mirror.client).map_err(|e| {
         AdminError::usage(format!("the source connection settings are corrupt: {e}"))
     })?;
-    let properties = properties(all)?.within(PATIENCE_MS);
+    let properties = properties(all)?.within(TIMEOUT_MS);
     let credentials = properties.credentials().clone();
     let admin = Admin::new(&Bootstrap::Servers(mirror.source.clone()), properties)?;
     Ok((admin.silent(), credentials))
 }
 
 /// A client of this cluster.
-pub fn here(servers: String, credentials: Credentials) -> Result<Admin, AdminError> {
+pub(crate) fn here(servers: String, credentials: Credentials) -> Result<Admin, AdminError> {
     let properties = ClientProperties::read(None).map_err(AdminError::Usage)?;
-    let properties = properties.within(PATIENCE_MS).coming_in(credentials);
+    let properties = properties.within(TIMEOUT_MS).coming_in(credentials);
     Ok(Admin::new(&Bootstrap::Servers(servers), properties)?.silent())
 }
 

@@ -7,7 +7,7 @@ use crate::{
     admin::{
         Admin, AdminError,
         configs::Kind,
-        partitions::{Answers, Offsets},
+        partitions::{Offsets, PartitionResults},
     },
     config::mirror::Mirror,
 };
@@ -61,6 +61,6 @@ pub fn report(lines: impl Iterator<Item = String>) -> String {
 }
 
 /// The offsets of partitions that have a leader.
-pub fn answered(answers: Answers<i64>) -> Offsets {
-    answers.into_iter().filter_map(|(tp, offset)| Some((tp, offset.ok()?))).collect()
+pub fn known_offsets(results: PartitionResults<i64>) -> Offsets {
+    results.into_iter().filter_map(|(tp, offset)| Some((tp, offset.ok()?))).collect()
 }

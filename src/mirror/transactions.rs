@@ -30,7 +30,7 @@ pub(super) const UNPROVEN: &str = "unproven: ";
 /// Offsets that are read before the first one of interest, for the producer's previous transaction.
 const LOOK_BACK: Offset = 1000;
 const MARKER_BYTES_MAX: usize = 1024;
-/// For records that a quota or tiered storage holds back.
+/// For records that a quota or tiered storage delays.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The origin of each copied topic.
@@ -50,7 +50,7 @@ fn is_open(producer: &ProducerState) -> bool {
 }
 
 impl<'a> Transactions<'a> {
-    /// Asks the leaders of `partitions`.
+    /// Queries the leaders of `partitions`.
     pub(super) async fn of(
         here: &mut Admin,
         origins: &'a Origins,
@@ -136,7 +136,7 @@ impl<'a> Transactions<'a> {
         Ok(())
     }
 
-    /// Reads the ends of the partitions that can tell something about an open transaction.
+    /// Reads the ends of the partitions that can reveal something about an open transaction.
     async fn read(&self, here: &mut Admin) -> Result<BTreeMap<TopicPartition, Spans>, AdminError> {
         let mut since: BTreeMap<i64, i64> = BTreeMap::new();
         for open in self.producers.values().flatten().filter(|p| is_open(p)) {

@@ -81,7 +81,7 @@ pub(crate) fn broker_ids(metadata: &MetadataResponse) -> BTreeSet<i32> {
     metadata.brokers.iter().map(|broker| broker.node_id).collect()
 }
 
-/// Asks for the brokers alone.
+/// Requests only the brokers.
 pub(crate) fn brokers_request() -> MetadataRequest {
     MetadataRequest {
         topics: Some(Vec::new()),
@@ -116,13 +116,13 @@ impl<'a> View<'a> {
         Arc::clone(&self.metadata)
     }
 
-    /// See the file's header for what it may be asked.
+    /// See the file's header for the allowed requests.
     pub(crate) const fn client(&mut self) -> &mut Admin {
         self.admin
     }
 
     /// The metadata of now. Since a client reconnects silently, this follows the reads that a change
-    /// rests on: it fails if another cluster has answered.
+    /// rests on: it fails if another cluster has responded.
     pub(crate) async fn confirm(&mut self) -> Result<MetadataResponse, AdminError> {
         let now = self.admin.metadata(None).await?;
         if now.cluster_id != self.metadata.cluster_id {
@@ -151,8 +151,8 @@ impl<'a> View<'a> {
         &holders - &broker_ids(&self.metadata)
     }
 
-    /// A gap for each broker that is down, about `what` only it can tell.
-    fn unasked(&self, what: &str) -> Vec<Gap> {
+    /// A gap for each broker that is down, about `what` only it can report.
+    fn unreachable_gaps(&self, what: &str) -> Vec<Gap> {
         let gap = |id| Gap::Unchecked(format!("{what} broker {id} {}, which is down", self.side));
         self.down().into_iter().map(gap).collect()
     }
@@ -164,7 +164,7 @@ impl<'a> View<'a> {
         let mut gaps = Vec::new();
 
         for (id, address) in addresses(&self.metadata) {
-            let why = match self.admin.ask_node(&address, &brokers_request()).await {
+            let why = match self.admin.call_node(&address, &brokers_request()).await {
                 Ok(other) if other.cluster_id != self.metadata.cluster_id => {
                     "has another cluster id"
                 }
@@ -185,9 +185,9 @@ impl<'a> View<'a> {
             .retain(|name| self.metadata.topics.iter().all(|t| t.name.as_deref() != Some(*name)));
         let mut hidden = Vec::new();
         if !unlisted.is_empty() {
-            let mut asked = self.admin.metadata(Some(&unlisted)).await?.topics;
-            asked.retain(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed);
-            hidden.extend(asked.into_iter().filter_map(|topic| topic.name));
+            let mut query = self.admin.metadata(Some(&unlisted)).await?.topics;
+            query.retain(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed);
+            hidden.extend(query.into_iter().filter_map(|topic| topic.name));
         }
         if !hidden.is_empty() {
             let text = format!(
@@ -213,7 +213,7 @@ impl<'a> View<'a> {
         let mut groups = BTreeMap::new();
         let mut responding = BTreeSet::new();
         for (id, address) in addresses(&self.metadata) {
-            let response = match self.admin.ask_node(&address, &ListGroupsRequest::default()).await
+            let response = match self.admin.call_node(&address, &ListGroupsRequest::default()).await
             {
                 Err(AdminError::NoNode { .. }) => continue,
                 response => response?,
@@ -288,7 +288,7 @@ impl<'a> View<'a> {
     /// The configs of each broker.
     pub(crate) async fn broker_configs(&mut self) -> Result<Seen<Brokers>, AdminError> {
         let value = of_brokers(self.admin, &self.metadata).await?;
-        Ok(Seen::with_gaps(value, self.unasked("the configs of")))
+        Ok(Seen::with_gaps(value, self.unreachable_gaps("the configs of")))
     }
 
     /// The topics that `is_wanted` selects and that ACLs hide from Metadata. DescribeLogDirs lists
@@ -300,7 +300,7 @@ impl<'a> View<'a> {
         let mut stored = BTreeSet::new();
         for address in addresses(&self.metadata).values() {
             let request = DescribeLogDirsRequest { topics: None };
-            let dirs = self.admin.ask_node(address, &request).await?;
+            let dirs = self.admin.call_node(address, &request).await?;
             AdminError::check(dirs.error_code, None)?;
             stored.extend(dirs.results.into_iter().flat_map(|dir| dir.topics).map(|t| t.name));
         }
@@ -318,11 +318,11 @@ impl<'a> View<'a> {
         // The others were just created or deleted.
         let mut value = BTreeSet::new();
         if !unlisted.is_empty() {
-            let asked = self.admin.metadata(Some(&unlisted)).await?.topics.into_iter();
-            let denied = asked.filter(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
+            let query = self.admin.metadata(Some(&unlisted)).await?.topics.into_iter();
+            let denied = query.filter(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
             value.extend(denied.filter_map(|topic| topic.name));
         }
-        Ok(Seen::with_gaps(value, self.unasked("topics that ACLs hide, on")))
+        Ok(Seen::with_gaps(value, self.unreachable_gaps("topics that ACLs hide, on")))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
     metadata::acls::{Acls, CLUSTER, Operation, ResourceKind},
     security::{
         audit,
-        authorizer::{Asker, Authorizer, Why},
+        authorizer::{Authorizer, Reason, Requester},
     },
     subject,
 };
@@ -58,15 +58,17 @@ impl User {
         Self { principal: Principal::anonymous(), host: Ipv4Addr::UNSPECIFIED.into(), acls: None }
     }
 
-    fn asker(&self) -> Asker<'_> {
-        Asker { principal: &self.principal, host: self.host.to_canonical() }
+    fn requester(&self) -> Requester<'_> {
+        Requester { principal: &self.principal, host: self.host.to_canonical() }
     }
 
     /// For filtering: a denial is not logged.
     pub(crate) fn may(&self, right: Right, subject: &str) -> bool {
         self.acls.as_ref().is_none_or(|(authorizer, acls)| {
             let (kind, name) = resource(subject);
-            right.iter().any(|op| authorizer.decide(acls, self.asker(), *op, kind, name).allowed)
+            right
+                .iter()
+                .any(|op| authorizer.decide(acls, self.requester(), *op, kind, name).allowed)
         })
     }
 
@@ -75,8 +77,8 @@ impl User {
         self.acls.as_ref().is_some_and(|(authorizer, acls)| {
             let (kind, name) = resource(subject);
             right.iter().any(|op| {
-                let decision = authorizer.decide(acls, self.asker(), *op, kind, name);
-                !decision.allowed && matches!(decision.why, Why::Rule(_))
+                let decision = authorizer.decide(acls, self.requester(), *op, kind, name);
+                !decision.allowed && matches!(decision.why, Reason::Rule(_))
             })
         })
     }
@@ -88,8 +90,8 @@ impl User {
             return Ok(());
         };
         let (kind, name) = resource(subject);
-        let decision = authorizer.decide(acls, self.asker(), right[0], kind, name);
-        audit::log_decision(self.asker(), (right[0], kind, name), &"SchemaRegistry", &decision);
+        let decision = authorizer.decide(acls, self.requester(), right[0], kind, name);
+        audit::log_decision(self.requester(), (right[0], kind, name), &"SchemaRegistry", &decision);
         let needed: Vec<_> = right.iter().map(|operation| format!("{operation:?}")).collect();
         let (needed, kind) = (needed.join(" or "), kind.name().to_lowercase());
         fail(FORBIDDEN, format!("{} needs {needed} on the {kind} {name}.", self.principal))

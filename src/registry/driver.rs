@@ -52,7 +52,7 @@ const WORK_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// A node that was away for so long reads the log again: compaction may have removed tombstones.
 const AWAY_MAX: Duration = Duration::from_secs(600);
-const INFLATED_BYTES_MAX: usize = 64 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// Marks the records of this registry.
 const OWN_HEADER: &[u8] = b"vltava";
 
@@ -88,8 +88,8 @@ impl State {
             if header.records_count == 0 && header.max_timestamp < 0 {
                 self.store.note_gap();
             }
-            let bytes =
-                section(&header, bytes, INFLATED_BYTES_MAX, scratch).map_err(|e| e.to_string())?;
+            let bytes = section(&header, bytes, DECOMPRESSED_BYTES_MAX, scratch)
+                .map_err(|e| e.to_string())?;
             for record in
                 Records::new(&bytes, header.records_count).filter(|_| !header.is_control())
             {
@@ -121,7 +121,7 @@ impl State {
 #[derive(Default)]
 struct Reader {
     state: State,
-    /// When the last successful catch-up began. It serves all who asked before.
+    /// When the last successful catch-up began. It serves all earlier requests.
     caught_up: Option<Instant>,
     /// The end of the log at the first catch-up.
     first_end: Option<Offset>,
@@ -254,12 +254,12 @@ impl Registry {
 
     /// A state with all that was committed before this call.
     async fn read_to_end(&self) -> Result<Arc<State>, String> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let mut reader = self.reader.lock().await;
         if reader.caught_up.take_if(|at| at.elapsed() > AWAY_MAX).is_some() {
             reader.state = State { store: reader.state.store.emptied(), ..State::default() };
         }
-        while reader.caught_up.is_none_or(|at| at < asked) {
+        while reader.caught_up.is_none_or(|at| at < requested_at) {
             let began = Instant::now();
             let chunk = self.log.read(reader.state.position).await;
             self.is_failing.store(!chunk.as_ref().is_ok_and(|c| !c.is_lagging), Ordering::Relaxed);
@@ -287,11 +287,11 @@ impl Registry {
 
     /// Retries until `deadline`. If it `confirms`, a replaced leader cannot mislead it.
     async fn catch_up(&self, confirms: bool, deadline: Instant) -> Result<Arc<State>, Error> {
-        let (asked, mut reason) = (Instant::now(), "no response in time".to_owned());
+        let (requested, mut reason) = (Instant::now(), "no response in time".to_owned());
         let attempt = || async {
             if confirms {
                 let (mut confirmed, began) = (self.confirmed.lock().await, Instant::now());
-                if confirmed.is_none_or(|at| at < asked) {
+                if confirmed.is_none_or(|at| at < requested) {
                     self.log.confirm_leader().await?;
                     *confirmed = Some(began);
                 }
@@ -430,7 +430,7 @@ impl Registry {
         mut outcome: Outcome,
         deadline: Instant,
     ) -> Decided {
-        // Before the turn, so that a throttled user holds nobody up.
+        // Before the lock, so that a throttled user holds nobody up.
         if call.0.route != Route::SkipIds {
             let user = &call.1.principal;
             let records = outcome.records.iter();
@@ -441,7 +441,7 @@ impl Registry {
         }
 
         let mut failure = unavailable("checks and other writes took all the time; retry");
-        let Ok(_turn) = timeout_at(deadline, self.writing.lock()).await else {
+        let Ok(_guard) = timeout_at(deadline, self.writing.lock()).await else {
             return Err(failure);
         };
         while Instant::now() < deadline {

@@ -39,12 +39,12 @@ pub struct Error {
 impl Error {
     /// The mode or the state of the topic forbids the write.
     pub const NOT_PERMITTED: u32 = 42205;
-    /// The schema or its record is too large, or there is no room for it.
+    /// The schema or its record is too large, or there is no space for it.
     pub const TOO_LARGE: u32 = 42209;
     /// The topic cannot be read or written. Clients retry.
     pub const STORE: u32 = 50001;
     /// It is unknown whether a write was applied.
-    pub const TIMEOUT: u32 = 50002;
+    pub(crate) const TIMEOUT: u32 = 50002;
 
     /// An error with this code.
     pub fn new(code: u32, message: impl Into<String>) -> Self {

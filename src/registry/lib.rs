@@ -61,7 +61,6 @@ pub use api::settings::LEVELS;
 pub use driver::Registry;
 pub use error::Error;
 pub use limits::Limits;
-pub use metrics::Metrics;
 pub use port::{Appended, Chunk, Position, SchemaLog, Server};
 pub use request::{BODY_BYTES_MAX, Request};
 pub use validation::Rejection;

@@ -53,7 +53,7 @@ pub enum Appended {
     Unknown(String),
 }
 
-/// What `/v1/metadata` tells.
+/// What `/v1/metadata` returns.
 #[derive(Debug, Default)]
 pub struct Server {
     /// The id of the Kafka cluster.

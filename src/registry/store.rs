@@ -161,7 +161,7 @@ impl Store {
         Ok(None)
     }
 
-    /// The log has lost records at this point. The next counter tells whether they had ids.
+    /// The log has lost records at this point. The next counter shows whether they had ids.
     pub(crate) const fn note_gap(&mut self) {
         self.lacks_end = true;
     }

@@ -29,7 +29,7 @@ pub fn qualify(subject: &str, parent: &str) -> String {
 
 /// The prefix of the context that the API calls `.name`.
 #[must_use]
-pub fn context_prefix(name: &str) -> String {
+pub(crate) fn context_prefix(name: &str) -> String {
     qualify(&format!(":.{}:", name.trim_matches(':').trim_start_matches('.')), "")
 }
 

@@ -19,7 +19,7 @@ use crate::{
 
 /// Larger batches are decoded on a thread of their own.
 const INLINE_BYTES_MAX: usize = 256 << 10;
-const INFLATED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 const ISSUES_MAX: usize = 100;
 const UNCHECKED: &str = "it was not checked";
 
@@ -56,8 +56,8 @@ impl Checker<'_> {
         let mut issues = Vec::new();
         let mut walk = || {
             let header = BatchHeader::read(batch).map_err(|e| e.to_string())?;
-            let bytes =
-                section(&header, batch, INFLATED_BYTES_MAX, scratch).map_err(|e| e.to_string())?;
+            let bytes = section(&header, batch, DECOMPRESSED_BYTES_MAX, scratch)
+                .map_err(|e| e.to_string())?;
             if self.is_inline && self.rules.decodes && bytes.len() > INLINE_BYTES_MAX {
                 return Err(UNCHECKED.to_owned());
             }

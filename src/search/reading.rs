@@ -151,7 +151,7 @@ impl Search {
     /// The schema id and the payload.
     ///
     /// # Errors
-    /// The subject whose ids would tell whether it is a number.
+    /// The subject whose ids would show whether it is a number.
     fn frame<'a>(
         &self,
         column: usize,

@@ -116,7 +116,7 @@ fn an_undecoded_record_turns_the_error_into_a_warning() {
     let mut search = Search::new("t", "st = OLD", "json", "", "").unwrap();
     assert_eq!(examine_all(&mut search, Format::Protobuf, &[(SCHEMA, "{}")]), Ok(0));
 
-    // The registry was not asked for schema 99.
+    // The registry was not queried for schema 99.
     assert!(examine(&mut search, b"\0\0\0\0\x63\x02").is_err());
     assert_eq!(search.check_comparisons(), Ok(()));
     assert!(search.symbol_warning().unwrap().ends_with("They have NEW."));

@@ -98,7 +98,7 @@ pub fn parse_quietly<T: Parser>(words: &[String]) -> Option<T> {
 }
 
 /// Tries how a tool judges its options: lines of them that fit together, and others with a part of what is
-/// told of them. `always` stands before each.
+/// reported for them. `always` precedes each.
 #[cfg(test)]
 pub(super) fn judge<T: Parser>(
     check: impl Fn(&T) -> Result<(), String>,
@@ -114,8 +114,8 @@ pub(super) fn judge<T: Parser>(
         assert_eq!(judged(line), Ok(()), "{line}");
     }
     for (line, why) in bad {
-        let told = judged(line).expect_err(line);
-        assert!(told.contains(why), "{line}: {told}");
+        let error = judged(line).expect_err(line);
+        assert!(error.contains(why), "{line}: {error}");
     }
 }
 
@@ -134,9 +134,9 @@ fn as_kafkas(command: Command) -> Command {
 /// What to write instead of an option that is no more, if that is the mistake.
 fn gone(error: &clap::Error) -> Option<String> {
     let Some(ContextValue::String(given)) = error.get(ContextKind::InvalidArg) else { return None };
-    let (option, cure) = GONE.iter().find(|(option, _)| option == given)?;
+    let (option, fix) = GONE.iter().find(|(option, _)| option == given)?;
     (error.kind() == ErrorKind::UnknownArgument)
-        .then(|| format!("{option} is no longer supported: {cure}"))
+        .then(|| format!("{option} is no longer supported: {fix}"))
 }
 
 fn expand(command: &Command, args: &[String]) -> Result<Vec<String>, String> {
@@ -173,7 +173,10 @@ pub(super) fn one_of(flags: &[(bool, &'static str)]) -> Option<&'static str> {
 }
 
 /// The one of `known` that `typed` is most likely a typo of.
-pub fn closest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn closest<'a>(
+    typed: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
     let typed = typed.to_lowercase();
     let edits_max = (typed.chars().count() / 3).clamp(1, 3);
 
@@ -201,15 +204,15 @@ mod tests {
             #[arg(long)]
             bootstrap_server: Option<String>,
         }
-        let told = |word: &str| gone(&Tool::try_parse_from(["tool", word]).unwrap_err());
+        let describe = |word: &str| gone(&Tool::try_parse_from(["tool", word]).unwrap_err());
         assert_eq!(
-            told("--broker-list=a:1").unwrap(),
+            describe("--broker-list=a:1").unwrap(),
             "--broker-list is no longer supported: use --bootstrap-server HOST:PORT"
         );
-        assert!(told("--whitelist").unwrap().contains("--include"));
-        assert!(told("--zookeeper").unwrap().contains("specify a broker"));
-        assert_eq!(told("--bootstrap-server"), None);
-        assert_eq!(told("--what"), None);
+        assert!(describe("--whitelist").unwrap().contains("--include"));
+        assert!(describe("--zookeeper").unwrap().contains("specify a broker"));
+        assert_eq!(describe("--bootstrap-server"), None);
+        assert_eq!(describe("--what"), None);
     }
 
     #[test]

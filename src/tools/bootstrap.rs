@@ -18,7 +18,7 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// A client; `timeout_ms` is for each question, where the tool has such an option.
+    /// A client; `timeout_ms` is for each request, where the tool has such an option.
     ///
     /// # Errors
     /// `Usage`: no address, none that can be one, or the file cannot be read.

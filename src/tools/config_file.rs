@@ -86,12 +86,13 @@ fn running(a: &Diff, config: &ServerConfig) -> Result<Vec<Running>, AdminError> 
                 ids.join(", ")
             ))
         })?;
-        admin.turn_to_node(broker)?;
+        admin.switch_to_node(broker)?;
         broker_configs(&mut admin, id, &[]).await
     })
 }
 
-/// What the broker at hand goes by, for these keys or all; another broker than `id` refuses to tell.
+/// The current broker's values, for these keys or all; a broker other than `id` rejects the
+/// request.
 ///
 /// # Errors
 /// See [`AdminError`].
@@ -107,8 +108,8 @@ pub(super) async fn broker_configs(
             .then(|| keys.iter().map(|key| (*key).to_owned()).collect()),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let mut answer = admin.ask(&request, |_| ErrorCode::None).await?;
-    let result = answer.results.pop().unwrap_or_default();
+    let mut response = admin.call(&request, |_| ErrorCode::None).await?;
+    let result = response.results.pop().unwrap_or_default();
     AdminError::check(result.error_code, result.error_message)?;
     Ok(result.configs)
 }
@@ -119,8 +120,8 @@ struct Difference {
     data: Value,
 }
 
-/// A block of lines for each key whose value is not the same on both sides. Secrets are not told by a
-/// broker, and so are not compared.
+/// A block of lines for each key whose value is not the same on both sides. Secrets are not
+/// returned by a broker, and so are not compared.
 fn differences(file: &[ConfigEntry], given: &Settings, running: &[Running]) -> Vec<Difference> {
     let running: BTreeMap<_, _> =
         running.iter().map(|entry| (entry.name.as_str(), entry)).collect();

@@ -1,5 +1,6 @@
 //! `connect-internal-topics` (KIP-1209): makes the topics in which the workers of a Kafka Connect cluster keep
-//! offsets, configurations and states, as the workers' own file asks for them (`ConnectInternalTopics`).
+//! offsets, configurations and states, as the workers' own file specifies
+//! (`ConnectInternalTopics`).
 
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, str::FromStr};
 
@@ -80,8 +81,8 @@ fn make(worker: BTreeMap<String, String>, topics: [Internal; 3]) -> Result<(), A
             let request =
                 CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
             let code = |topic: Option<ErrorCode>| topic.unwrap_or(ErrorCode::None);
-            let answer = admin.ask(&request, |r| code(r.topics.first().map(|t| t.error_code)));
-            let made = answer.await?.topics.into_iter().next();
+            let response = admin.call(&request, |r| code(r.topics.first().map(|t| t.error_code)));
+            let made = response.await?.topics.into_iter().next();
             let (code, why) =
                 made.map_or((ErrorCode::None, None), |t| (t.error_code, t.error_message));
             if code == ErrorCode::TopicAlreadyExists {
@@ -209,8 +210,8 @@ mod tests {
             (&format!("{names} offset.storage.partitions=x"), "Not a number of type INT"),
             (&names.replace("=s", "="), "Must specify non-empty value"),
         ] {
-            let told = topics(&worker(wrong)).unwrap_err();
-            assert!(told.contains(why), "{told}");
+            let error = topics(&worker(wrong)).unwrap_err();
+            assert!(error.contains(why), "{error}");
         }
     }
 }

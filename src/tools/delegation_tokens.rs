@@ -133,12 +133,12 @@ fn carry_out(a: &Arguments, out: &mut String) -> Result<Value, AdminError> {
     let (code, expiry) = admin::run(async {
         if a.renew {
             let request = RenewDelegationTokenRequest { hmac, renew_period_ms: period };
-            let answer = admin.ask(&request, |r| r.error_code).await?;
-            return Ok((answer.error_code, answer.expiry_timestamp_ms));
+            let response = admin.call(&request, |r| r.error_code).await?;
+            return Ok((response.error_code, response.expiry_timestamp_ms));
         }
         let request = ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: period };
-        let answer = admin.ask(&request, |r| r.error_code).await?;
-        Ok((answer.error_code, answer.expiry_timestamp_ms))
+        let response = admin.call(&request, |r| r.error_code).await?;
+        Ok((response.error_code, response.expiry_timestamp_ms))
     })?;
     AdminError::check(code, None)?;
     let _ = writeln!(out, "Completed {doing} operation. New expiry date : {}", date(expiry));
@@ -165,7 +165,7 @@ fn create(admin: &mut Admin, a: &Arguments, out: &mut String) -> Result<Value, A
         renewers: renewers.collect(),
         max_lifetime_ms,
     };
-    let made = admin::run(admin.ask(&request, |r| r.error_code))?;
+    let made = admin::run(admin.call(&request, |r| r.error_code))?;
     AdminError::check(made.error_code, None)?;
     let renewers = request.renewers.into_iter().map(|r| DescribedDelegationTokenRenewer {
         principal_type: r.principal_type,

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::{
     admin::{
         self, AdminError,
-        partitions::{Answers, TopicPartition, delete_records},
+        partitions::{PartitionResults, TopicPartition, delete_records},
     },
     args,
     base::ErrorCode,
@@ -51,23 +51,24 @@ struct Start {
 
 /// Runs the tool.
 pub fn run(a: &Arguments) -> ExitCode {
-    finish(carry_out(a).map(|answers| told(answers, a.json)).map_err(|e| e.with_class()))
+    finish(carry_out(a).map(|results| format_results(results, a.json)).map_err(|e| e.with_class()))
 }
 
-fn carry_out(a: &Arguments) -> Result<Answers<i64>, AdminError> {
+fn carry_out(a: &Arguments) -> Result<PartitionResults<i64>, AdminError> {
     let starts = starts(args::read_json(&a.offset_json_file).map_err(AdminError::Usage)?)?;
     let mut admin = a.servers.admin(None)?;
     admin::run(async {
-        let answers = delete_records(&mut admin, &starts).await?;
+        let results = delete_records(&mut admin, &starts).await?;
         let is_violation = |e: &AdminError| e.code() == Some(ErrorCode::PolicyViolation);
-        let refused = answers.iter().filter(|(_, answer)| answer.as_ref().is_err_and(is_violation));
+        let refused =
+            results.iter().filter(|(_, response)| response.as_ref().is_err_and(is_violation));
         for topic in refused.map(|(tp, _)| &*tp.topic).collect::<BTreeSet<&str>>() {
             note(&format!(
                 "Cannot delete records of {topic}: {}",
                 admin.deletion_rule(topic).await
             ));
         }
-        Ok(answers)
+        Ok(results)
     })
 }
 
@@ -88,28 +89,28 @@ fn starts(file: File) -> Result<BTreeMap<TopicPartition, i64>, AdminError> {
     Ok(starts)
 }
 
-fn told(answers: Answers<i64>, as_json: bool) -> String {
-    if answers.values().any(Result::is_err) {
+fn format_results(results: PartitionResults<i64>, as_json: bool) -> String {
+    if results.values().any(Result::is_err) {
         record_failure();
     }
     if as_json {
         let columns = ["TOPIC", "PARTITION", "LOW-WATERMARK", "ERROR"];
         let columns = columns.map(|name| (name, Width::Fixed(0))).into();
-        let row = |(tp, answer): (TopicPartition, Result<i64, AdminError>)| {
-            let (start, error) = match answer {
+        let row = |(tp, response): (TopicPartition, Result<i64, AdminError>)| {
+            let (start, error) = match response {
                 Ok(start) => (start.into(), Cell::Missing),
                 Err(e) => (Cell::Missing, e.to_string().into()),
             };
             vec![tp.topic.into(), tp.partition.into(), start, error]
         };
-        return json(Table { columns, rows: answers.into_iter().map(row).collect() }.objects());
+        return json(Table { columns, rows: results.into_iter().map(row).collect() }.objects());
     }
-    let line = |(tp, answer): (TopicPartition, Result<i64, AdminError>)| match answer {
+    let line = |(tp, response): (TopicPartition, Result<i64, AdminError>)| match response {
         Ok(start) => format!("partition: {tp}\tlow_watermark: {start}\n"),
         Err(e) => format!("partition: {tp}\terror: {}\n", e.with_class()),
     };
     let head = "Executing records delete operation\nRecords delete operation completed:\n";
-    head.to_owned() + &answers.into_iter().map(line).collect::<String>()
+    head.to_owned() + &results.into_iter().map(line).collect::<String>()
 }
 
 #[cfg(test)]

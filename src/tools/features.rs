@@ -110,7 +110,7 @@ pub fn run(a: &Arguments) -> ExitCode {
 }
 
 fn carry_out(a: &Arguments) -> Result<String, AdminError> {
-    // Some sub-commands need no cluster, and Kafka asks for its address all the same.
+    // Some sub-commands need no cluster, and Kafka requires its address all the same.
     let mut admin = a.nodes.admin()?;
     let downgrade = |anyway: bool| if anyway { Kind::UnsafeDowngrade } else { Kind::SafeDowngrade };
     let (verb, change, kind) = match &a.command {
@@ -173,7 +173,7 @@ async fn describe(admin: &mut Admin, node: Option<i32>) -> Result<ApiVersionsRes
         let found = found.ok_or_else(|| AdminError::usage(format!("node {id} does not exist")))?;
         *admin = admin.client_of(found)?;
     }
-    // The first answer is in an old version, which leaves out features that can be off.
+    // The first response is in an old version, which leaves out features that can be off.
     admin.versions().await?;
     admin.versions().await
 }
@@ -287,16 +287,16 @@ fn update(
         validate_only: dry_run,
         ..Default::default()
     };
-    let answer = admin::run(admin.ask(&request, |r| r.error_code))?;
-    let whole = AdminError::check(answer.error_code, answer.error_message);
+    let response = admin::run(admin.call(&request, |r| r.error_code))?;
+    let whole = AdminError::check(response.error_code, response.error_message);
     let mut results: BTreeMap<&str, Result<(), AdminError>> =
         levels.keys().map(|name| (name.as_str(), whole.clone())).collect();
-    for one in &answer.results {
+    for one in &response.results {
         if let Some(result) = results.get_mut(one.feature.as_str()) {
             *result = AdminError::check(one.error_code, one.error_message.clone());
         }
     }
-    let (text, failed) = told(verb, levels, &results, dry_run);
+    let (text, failed) = format_results(verb, levels, &results, dry_run);
     let text = output::render(text, || {
         let updates = results.iter().map(|(name, result)| {
 let error = result.as_ref().err().map(ToString::to_string);
@@ -312,7 +312,7 @@ json!({ "feature": name, "level": levels.get(*name), "dryRun": dry_run, "error":
 }
 
 /// What is printed, and how many updates failed.
-fn told(
+fn format_results(
     verb: &str,
     levels: &Levels,
     results: &BTreeMap<&str, Result<(), AdminError>>,
@@ -395,12 +395,12 @@ mod tests {
         let levels = Levels::from([("a".to_owned(), 1), ("b".to_owned(), 2)]);
         let refused = AdminError::check(ErrorCode::InvalidUpdateVersion, Some("no".to_owned()));
         let results = BTreeMap::from([("a", Ok(())), ("b", refused)]);
-        let (text, failed) = told("upgrade", &levels, &results, false);
+        let (text, failed) = format_results("upgrade", &levels, &results, false);
         assert_eq!(
             (text.as_str(), failed),
             ("a was upgraded to 1.\nCould not upgrade b to 2. no\n", 1)
         );
-        let (text, _) = told("disable", &levels, &results, true);
+        let (text, _) = format_results("disable", &levels, &results, true);
         assert_eq!(text, "a can be disabled.\nCan not disable b. no\n");
     }
 

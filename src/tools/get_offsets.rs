@@ -216,8 +216,8 @@ mod tests {
         assert!(fits("t:1-3", "t", 2) && !fits("t:1-3", "t", 3) && !fits("t:1-3", "t", 0));
         assert!(fits(":-2", "any", 1) && !fits(":-2", "any", 2) && fits("t:5-", "t", 9));
         for bad in ["t:x", "t:1-x", "t:1:2"] {
-            let got = pattern(bad).unwrap_err().to_string();
-            assert_eq!(got, format!("Invalid rule specification: {bad}"));
+            let actual = pattern(bad).unwrap_err().to_string();
+            assert_eq!(actual, format!("Invalid rule specification: {bad}"));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Asks a node on this machine whether it is well, as its own configuration says where it listens,
+//! Checks the health of a node on this host, at the address in its own configuration,
 //! and creates its initial topics the same way.
 
 use std::{io, time::Duration};
@@ -15,15 +15,15 @@ use crate::{
     wire::api::topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest},
 };
 
-/// How long the node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long the node may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const NO_CREDENTIALS: &str = "the node has no credentials for any of its listeners";
 
-/// Asks the node that `config` describes whether it takes part in its cluster.
+/// Checks whether the node that `config` describes takes part in its cluster.
 ///
 /// # Errors
-/// One line: it does not answer, or its cluster does not count on it.
-pub fn ask(config: &ServerConfig) -> Result<(), String> {
+/// One line: it does not respond, or its cluster does not count on it.
+pub fn probe(config: &ServerConfig) -> Result<(), String> {
     connect(config)?;
     if Unapplied::exists(config) { Err(Unapplied::NOTICE.to_owned()) } else { Ok(()) }
 }
@@ -87,7 +87,7 @@ pub fn create_topic(config: &ServerConfig, topic: &InitialTopic) -> Result<bool,
     let mut node = connect(config)?;
     let created = admin::run(async {
         let response =
-            node.ask(&request, |r| r.topics.first().map_or(ErrorCode::None, |t| t.error_code));
+            node.call(&request, |r| r.topics.first().map_or(ErrorCode::None, |t| t.error_code));
         let mut topics = response.await?.topics.into_iter();
         topics.try_for_each(|topic| AdminError::check(topic.error_code, topic.error_message))
     });
@@ -173,7 +173,7 @@ fn is_member(
     how: Verification,
 ) -> Result<bool, AdminError> {
     let (mut node, is_broker) = (client(config, identity, how)?, config.roles.broker);
-    match admin::run(within(node.steps(), ANSWER_MAX, node.describe_cluster(false))) {
+    match admin::run(within(node.steps(), RESPONSE_TIMEOUT, node.describe_cluster(false))) {
         Ok(cluster) => {
             Ok(!is_broker || cluster.brokers.iter().any(|b| b.broker_id == config.node_id.0))
         }
@@ -192,6 +192,6 @@ pub(super) async fn within<T>(
     steps.within(timeout, Box::pin(response)).await.map_err(|step| {
         let step = step.map(|step| format!(": {step}")).unwrap_or_default();
         let message = Some(format!("no response within {} s{step}", timeout.as_secs()));
-        AdminError::Refused { code: ErrorCode::RequestTimedOut, message }
+        AdminError::Rejected { code: ErrorCode::RequestTimedOut, message }
     })?
 }

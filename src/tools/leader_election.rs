@@ -146,19 +146,19 @@ fn carry_out(a: &Arguments) -> Result<(String, usize), AdminError> {
         timeout_ms: TIMEOUT_MS,
     };
     let mut admin = a.servers.admin_with_default(TIMEOUT_MS.unsigned_abs().into())?;
-    let answer = admin::run(admin.ask(&request, |r| r.error_code))?;
-    AdminError::check(answer.error_code, None)?;
+    let response = admin::run(admin.call(&request, |r| r.error_code))?;
+    AdminError::check(response.error_code, None)?;
     let mut results = BTreeMap::new();
-    for topic in answer.replica_election_results {
+    for topic in response.replica_election_results {
         for p in topic.partition_result {
             let tp = TopicPartition::new(topic.topic.clone(), p.partition_id);
             results.insert(tp, AdminError::check(p.error_code, p.error_message));
         }
     }
-    Ok(told(election, &results))
+    Ok(format_results(election, &results))
 }
 
-fn told(
+fn format_results(
     election: Election,
     results: &BTreeMap<TopicPartition, Result<(), AdminError>>,
 ) -> (String, usize) {
@@ -210,7 +210,7 @@ mod tests {
             (TopicPartition::new("t", 2), result(ErrorCode::PreferredLeaderNotAvailable)),
             (TopicPartition::new("u", 0), result(ErrorCode::None)),
         ]);
-        let (text, failed) = told(Election::Preferred, &results);
+        let (text, failed) = format_results(Election::Preferred, &results);
         assert_eq!(failed, 1);
         let expected = "\
 Successfully completed leader election (PREFERRED) for partitions t-0, u-0

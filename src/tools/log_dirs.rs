@@ -86,7 +86,7 @@ async fn describe(
     })
 }
 
-fn object(broker: i32, answer: DescribeLogDirsResponse, topics: &BTreeSet<&str>) -> Value {
+fn object(broker: i32, response: DescribeLogDirsResponse, topics: &BTreeSet<&str>) -> Value {
     let dir = |dir: DescribeLogDirsResult| {
         let shown = dir.topics.iter().filter(|t| topics.is_empty() || topics.contains(&*t.name));
         let partitions = shown.flat_map(|t| {
@@ -103,7 +103,7 @@ fn object(broker: i32, answer: DescribeLogDirsResponse, topics: &BTreeSet<&str>)
         let partitions = partitions.collect::<Value>();
         json!({ "logDir": dir.log_dir, "error": error, "partitions": partitions })
     };
-    let dirs = answer.results.into_iter().map(dir).collect::<Value>();
+    let dirs = response.results.into_iter().map(dir).collect::<Value>();
     json!({ "broker": broker, "logDirs": dirs })
 }
 
@@ -131,8 +131,9 @@ mod tests {
             log_dir: "/e".to_owned(),
             ..Default::default()
         };
-        let answer = DescribeLogDirsResponse { results: vec![whole, broken], ..Default::default() };
-        let value = object(1, answer, &BTreeSet::from(["b"]));
+        let response =
+            DescribeLogDirsResponse { results: vec![whole, broken], ..Default::default() };
+        let value = object(1, response, &BTreeSet::from(["b"]));
         assert_eq!(value["logDirs"][0]["partitions"].as_array().unwrap().len(), 1);
         assert_eq!(value["logDirs"][0]["partitions"][0]["partition"], "b-0");
         assert_eq!(value["logDirs"][0]["error"], Value::Null);

@@ -51,7 +51,7 @@ pub(crate) fn select_json() {
     IS_JSON.store(true, Relaxed);
 }
 
-/// Whether the command was asked for JSON.
+/// Whether JSON output was requested.
 #[must_use]
 pub fn is_json() -> bool {
     IS_JSON.load(Relaxed)
@@ -177,7 +177,7 @@ fn write(text: &str) -> ExitCode {
     }
 }
 
-/// Tells people, and not the scripts that read standard output.
+/// Prints for people, not for the scripts that read standard output.
 pub fn note(text: &str) {
     pass("");
     let mut out = io::stderr().lock();
@@ -211,7 +211,7 @@ pub(crate) fn record_failure() {
 }
 
 /// The exit code of a command that ran to its end: 1 if a part of it failed.
-pub fn exit_code() -> ExitCode {
+pub(crate) fn exit_code() -> ExitCode {
     ExitCode::from(u8::from(FAILED.load(Relaxed) || UNWRITABLE.load(Relaxed)))
 }
 

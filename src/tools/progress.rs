@@ -31,7 +31,7 @@ impl Progress {
     }
 
     /// Shows `text` if it is time to. Costs next to nothing if nobody watches.
-    pub fn tell(&mut self, text: impl FnOnce() -> String) {
+    pub fn show(&mut self, text: impl FnOnce() -> String) {
         if self.due_ms.is_none() || !self.is_due(self.clock.now().wall_ms) {
             return;
         }

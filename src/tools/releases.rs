@@ -1,5 +1,5 @@
-//! What the tools tell of releases and features (`StorageTool`, `FeatureCommand`): which levels a
-//! release brings, and what a level needs. Uses `metadata::features`.
+//! What the tools print about releases and features (`StorageTool`, `FeatureCommand`): which levels
+//! a release brings, and what a level needs. Uses `metadata::features`.
 
 use std::fmt::Write as _;
 

@@ -27,7 +27,7 @@ use crate::wire::api::{metadata::DescribeClusterBroker, quorum::QuorumPartition}
 /// Voters have so long to be heard from, which happens several times a second.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(3);
 const VOTER_POLL: Duration = Duration::from_millis(100);
-/// Followers have so long to fetch what their leader had when it was asked.
+/// Followers have so long to fetch what their leader had when it was queried.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Most partitions that are named.
 const NAMED: usize = 20;
@@ -320,17 +320,17 @@ async fn confirm_majority(
     node: i32,
 ) -> Result<Option<Impact>, AdminError> {
     let deadline = Instant::now() + VOTER_TIMEOUT;
-    let mut asked = (first.leader_id, leader_time(first));
-    let mut impact = without_majority(first, node, asked.1);
+    let mut requested = (first.leader_id, leader_time(first));
+    let mut impact = without_majority(first, node, requested.1);
 
     while impact.as_ref().is_some_and(|i| i.kind == Kind::Avoidable) && Instant::now() < deadline {
         sleep(VOTER_POLL).await;
         let (now, _) = quorum::describe(admin).await?;
         // Each leader has its own clock.
-        if now.leader_id != asked.0 {
-            asked = (now.leader_id, leader_time(&now));
+        if now.leader_id != requested.0 {
+            requested = (now.leader_id, leader_time(&now));
         }
-        impact = without_majority(&now, node, asked.1);
+        impact = without_majority(&now, node, requested.1);
     }
     Ok(impact)
 }
@@ -371,15 +371,15 @@ mod tests {
 
     #[test]
     fn only_unavoidable_impact_can_be_allowed() {
-        let ask = |replicas, isr: &[i32], min_isr, allow| {
+        let send = |replicas, isr: &[i32], min_isr, allow| {
             verdict(1, lost(&partition(replicas, isr, min_isr), 1).into_iter().collect(), allow)
         };
-        assert!(ask(1, &[1], 1, false).is_err());
-        assert!(ask(1, &[1], 2, true).unwrap().contains("t-0 goes offline"));
-        assert!(ask(2, &[1, 2], 2, true).unwrap().contains("t-0 rejects writes"));
-        assert!(ask(2, &[1], 2, true).is_err(), "the other replica can keep it readable");
-        assert!(ask(3, &[1, 2], 2, true).is_err());
-        assert_eq!(ask(3, &[1, 2, 3], 2, true).unwrap(), "yes: node 1 can be stopped\n");
+        assert!(send(1, &[1], 1, false).is_err());
+        assert!(send(1, &[1], 2, true).unwrap().contains("t-0 goes offline"));
+        assert!(send(2, &[1, 2], 2, true).unwrap().contains("t-0 rejects writes"));
+        assert!(send(2, &[1], 2, true).is_err(), "the other replica can keep it readable");
+        assert!(send(3, &[1, 2], 2, true).is_err());
+        assert_eq!(send(3, &[1, 2, 3], 2, true).unwrap(), "yes: node 1 can be stopped\n");
     }
 
     #[test]

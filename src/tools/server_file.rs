@@ -5,7 +5,7 @@ use std::path::Path;
 use vltava_client::files::host_sources;
 
 use super::args::read_lossy;
-use crate::config::{Problem, ServerConfig, Sources, load::Problems};
+use crate::config::{ServerConfig, Sources, load::Problems};
 
 /// Longest configuration file, in bytes.
 pub const CONFIG_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -41,14 +41,6 @@ pub fn load_with<T>(
     load(&sources).map_err(|problems| problems.to_string())
 }
 
-/// Refuses what this build does not have.
-///
-/// # Errors
-/// One line for each setting that asks for it.
-pub fn check_built(config: &ServerConfig) -> Result<(), String> {
-    let lines: Vec<_> = config.not_built_yet().iter().map(Problem::to_string).collect();
-    if lines.is_empty() { Ok(()) } else { Err(lines.join("\n")) }
-}
 
 #[cfg(test)]
 mod tests {
@@ -79,7 +71,7 @@ mod tests {
         let (config, _) = load("jaas.conf").unwrap();
         let sasl = config.listener("SASL_PLAINTEXT").unwrap().sasl.clone().unwrap();
         assert_eq!(sasl.users.keys().collect::<Vec<_>>(), ["a"]);
-        let told = load("none").unwrap_err();
-        assert!(told.contains("vltava.jaas.file") && told.contains("cannot be read"), "{told}");
+        let error = load("none").unwrap_err();
+        assert!(error.contains("vltava.jaas.file") && error.contains("cannot be read"), "{error}");
     }
 }

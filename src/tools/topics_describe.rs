@@ -1,4 +1,4 @@
-//! `kafka-topics --describe`: what is asked, and the lines or the JSON that come of it.
+//! `kafka-topics --describe`: the requests, and the lines or the JSON that come of it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +31,7 @@ use crate::{
 
 /// DescribeConfigs' source of a value that nobody set.
 const DEFAULT_CONFIG: i8 = 5;
-/// Partitions in one answer if nothing else was asked for.
+/// Partitions in one response if nothing else was requested.
 const PARTITIONS_PER_RESPONSE: i32 = 2000;
 /// Every page's request repeats all names.
 const TOPICS_PER_REQUEST: usize = 500;
@@ -49,7 +49,7 @@ struct Seen<'a> {
     live: &'a BTreeSet<i32>,
 }
 
-/// Describes the topics that are asked for, or all. Without the controller it prints what the
+/// Describes the requested topics, or all. Without the controller it prints what the
 /// broker knows, and keeps the released exit code 1: an empty list of offline partitions proves
 /// nothing then.
 ///
@@ -95,7 +95,7 @@ pub(super) async fn describe(
     Ok(code)
 }
 
-/// The names that are asked for: an id counts more than an expression.
+/// The requested names: an id overrides an expression.
 async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminError> {
     let id = a.topic_id.as_deref().map(str::parse::<Uuid>).transpose();
     let id = id.map_err(|e| AdminError::Usage(e.to_string()))?.filter(|id| !id.is_zero());
@@ -118,7 +118,7 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
     }
 }
 
-/// Topics with their partitions, asked for page by page.
+/// Topics with their partitions, requested page by page.
 async fn partitions(
     admin: &mut Admin,
     names: &[String],
@@ -131,8 +131,8 @@ async fn partitions(
         cursor: None,
     };
     loop {
-        let answer = admin.ask(&request, |_| ErrorCode::None).await?;
-        for topic in answer.topics {
+        let response = admin.call(&request, |_| ErrorCode::None).await?;
+        for topic in response.topics {
             AdminError::check(topic.error_code, None)?;
             let name = topic.name.clone().unwrap_or_default();
             match found.get_mut(&name) {
@@ -140,15 +140,16 @@ async fn partitions(
                 None => _ = found.insert(name, topic),
             }
         }
-        if answer.next_cursor.is_none() || answer.next_cursor == request.cursor {
+        if response.next_cursor.is_none() || response.next_cursor == request.cursor {
             return Ok(found);
         }
-        request.cursor = answer.next_cursor;
+        request.cursor = response.next_cursor;
     }
 }
 
-/// The reassignments under way; none where the cluster does not tell. Only this request needs
-/// the controller. It gets the client's whole timeout, since a busy controller looks like none.
+/// The reassignments under way; none where the cluster does not report them. Only this request
+/// needs the controller. It gets the client's whole timeout, since a busy controller looks like
+/// none.
 async fn reassignments(
     admin: &mut Admin,
     topics: &BTreeMap<String, Topic>,
@@ -159,8 +160,8 @@ async fn reassignments(
     });
     let request =
         ListPartitionReassignmentsRequest { topics: Some(all.collect()), ..Default::default() };
-    let answer = match admin.ask(&request, |r| r.error_code).await {
-        Ok(answer) if answer.error_code != ErrorCode::RequestTimedOut => answer,
+    let response = match admin.call(&request, |r| r.error_code).await {
+        Ok(response) if response.error_code != ErrorCode::RequestTimedOut => response,
         Ok(_) | Err(AdminError::NoNode { .. }) => {
             let gap = Gap::unchecked("ongoing reassignments", NO_CONTROLLER);
             return Ok(Partial::new(BTreeMap::new(), [gap]));
@@ -168,19 +169,19 @@ async fn reassignments(
         Err(AdminError::Unsupported(_)) => return Ok(Partial::default()),
         Err(e) => return Err(e),
     };
-    match answer.error_code {
+    match response.error_code {
         ErrorCode::ClusterAuthorizationFailed => return Ok(Partial::default()),
-        code => AdminError::check(code, answer.error_message)?,
+        code => AdminError::check(code, response.error_message)?,
     }
     let moves = |list: Vec<Reassignment>| list.into_iter().map(|r| (r.partition_index, r));
-    let by_topic = answer.topics.into_iter().map(|t| (t.name, moves(t.partitions).collect()));
+    let by_topic = response.topics.into_iter().map(|t| (t.name, moves(t.partitions).collect()));
     Ok(Partial::new(by_topic.collect(), None))
 }
 
 /// How many replicas a partition has when its reassignment, if there is one, counts not at all.
 fn replication_factor(p: &Partition, moves: &Moves) -> usize {
     let of_move = moves.get(&p.partition_index).filter(|m| {
-        // It may have ended between the two questions.
+        // It may have ended between the two requests.
         let changing = m.adding_replicas.iter().chain(&m.removing_replicas);
         changing.into_iter().any(|id| p.replica_nodes.contains(id))
     });
@@ -194,7 +195,7 @@ fn set(entries: &[DescribeConfigsResourceResult]) -> impl Iterator<Item = (&str,
     set.map(|e| (e.name.as_str(), e.value.as_deref().unwrap_or("null")))
 }
 
-/// The topic with the partitions that are asked for; nothing where none of it is.
+/// The topic with the requested partitions; nothing where none of it is.
 fn object(topic: &Topic, seen: &Seen<'_>, report: &Report) -> Option<Value> {
     let min_isr = min_isr(seen.entries);
     let partition = |p: &Partition| {

@@ -5,7 +5,7 @@
 #[cfg(any(test, feature = "sim"))]
 pub use vltava_core::testing;
 pub use vltava_core::{base, config, log, metadata, os, pb, record, telemetry, wire};
+pub use vltava_sched as sched;
 
 pub mod net;
-pub mod sched;
 pub mod security;

@@ -1,4 +1,4 @@
-//! The generated page of configuration keys is fresh; `UPDATE=1` writes it anew. The files that are
+//! The generated page of configuration keys is fresh; `UPDATE=1` rewrites it. The files that are
 //! shipped in `config/` load without a warning, and mean the same however people save and type them.
 
 use std::{
@@ -35,7 +35,7 @@ fn retention_says_how_old_a_record_is_and_how_kafka_counts() {
     }
 }
 
-/// What stands in the source of the rooms that `wanted` takes, by path.
+/// The source of the modules that `wanted` accepts, by path.
 fn source(dir: &str, wanted: &dyn Fn(&str) -> bool) -> String {
     let mut out = String::new();
     for entry in fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()) {
@@ -112,13 +112,13 @@ fn a_file_means_the_same_however_it_was_saved_and_typed() {
     let plain = fs::read_to_string("config/kraft/server.properties").unwrap();
     let (want, _) = meant(plain.clone().into_bytes());
     let same = |form: &str, bytes: Vec<u8>, warned: bool| {
-        let (got, warnings) = meant(bytes);
+        let (actual, warnings) = meant(bytes);
         // All that follows from the values; the layers hold their lines, too.
         let all = |config: &ServerConfig| {
             let plain = ServerConfig { layers: Default::default(), ..config.clone() };
             format!("{plain:?}")
         };
-        assert_eq!(all(&got), all(&want), "{form}");
+        assert_eq!(all(&actual), all(&want), "{form}");
         assert_eq!(!warnings.is_empty(), warned, "{form}: {warnings:?}");
     };
     let utf16 = |text: &str, unit: fn(u16) -> [u8; 2]| -> Vec<u8> {

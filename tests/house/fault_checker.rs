@@ -44,7 +44,7 @@ fn whole(count: u64) -> Vec<(i64, u64)> {
 fn a_log_with_all_that_was_acknowledged_passes() {
     assert_eq!(verdict(&whole(8), Rules::default()).violations, 0);
     let more = verdict(&whole(10), Rules::default());
-    assert_eq!((more.violations, more.unanswered_but_there), (0, 2));
+    assert_eq!((more.violations, more.unacked_but_present), (0, 2));
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn changed_bytes_are_found() {
     *bytes.last_mut().unwrap() ^= 1;
     checker.record(0, 0, Some(&bytes));
     let report = checker.finish();
-    assert!(report.told[0].contains("never sent"), "{:?}", report.told);
+    assert!(report.examples[0].contains("never sent"), "{:?}", report.examples);
 }
 
 #[test]

@@ -12,14 +12,14 @@ fn block<'a>(page: &'a str, after: &str, n: usize) -> &'a str {
 #[test]
 fn the_example_of_the_history_checker_runs() {
     let page = fs::read_to_string("docs/histcheck.md").unwrap();
-    let (events, answer) = (block(&page, "An example:", 0), block(&page, "An example:", 1));
+    let (events, response) = (block(&page, "An example:", 0), block(&page, "An example:", 1));
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), events).unwrap();
     let mut checker = Command::new(env!("CARGO_BIN_EXE_vltava"));
     let done = checker.arg("histcheck").arg(file.path()).output().unwrap();
     assert_eq!(done.status.code(), Some(1));
     let said = String::from_utf8(done.stdout).unwrap() + &String::from_utf8(done.stderr).unwrap();
-    for line in answer.lines() {
+    for line in response.lines() {
         assert!(said.lines().any(|l| l == line), "{line}\nis not in\n{said}");
     }
 }

@@ -1,5 +1,5 @@
-//! The generated page of metrics is fresh; `UPDATE=1` writes it anew. What is shipped for Grafana and
-//! Prometheus asks only for metrics that there are.
+//! The generated page of metrics is fresh; `UPDATE=1` rewrites it. What is shipped for Grafana and
+//! Prometheus queries only metrics that exist.
 
 use std::{collections::BTreeSet, fs};
 

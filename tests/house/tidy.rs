@@ -1,5 +1,5 @@
-//! The house rules, checked on every `cargo test`: the room table of `ARCHITECTURE.md`, landlords,
-//! drivers, nameplates, bans; and `tests/README.md`.
+//! Architecture checks, run on every `cargo test`: the module table of `ARCHITECTURE.md`,
+//! dependency owners, drivers, module docs, bans; and `tests/README.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,16 +9,16 @@ use std::{
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
-struct Room {
+struct Module {
     uses: BTreeSet<String>,
     waits: String,
 }
 
-/// The rows of the table under "## Modules": room | owns | may use | may wait.
-fn rooms() -> BTreeMap<String, Room> {
+/// The rows of the table under "## Modules": module | owns | may use | may wait.
+fn modules() -> BTreeMap<String, Module> {
     let doc = fs::read_to_string("ARCHITECTURE.md").unwrap();
     let table = doc.split("## Modules").nth(1).expect("ARCHITECTURE.md has a part \"## Modules\"");
-    let mut out: BTreeMap<String, Room> = BTreeMap::new();
+    let mut out: BTreeMap<String, Module> = BTreeMap::new();
     for line in table.lines().filter(|l| l.starts_with("| ")) {
         let cells: Vec<_> = line.trim_matches('|').split('|').map(str::trim).collect();
         let [name, _, uses, waits] = cells[..] else { continue };
@@ -33,14 +33,14 @@ fn rooms() -> BTreeMap<String, Room> {
         for used in &uses {
             assert!(out.contains_key(used), "{name} may use {used}, which stands below it");
         }
-        out.insert(name.to_owned(), Room { uses, waits: waits.to_owned() });
+        out.insert(name.to_owned(), Module { uses, waits: waits.to_owned() });
     }
-    assert!(out.len() >= 16, "the room table was read: {:?}", out.keys());
+    assert!(out.len() >= 16, "the module table was read: {:?}", out.keys());
     out
 }
 
 /// Crates that only the named places may use: "Dependency owners" of `ARCHITECTURE.md`.
-fn landlords() -> BTreeMap<String, Vec<String>> {
+fn owners() -> BTreeMap<String, Vec<String>> {
     let doc = fs::read_to_string("ARCHITECTURE.md").unwrap();
     let table = doc.split("## Dependency owners").nth(1).expect("a part \"## Dependency owners\"");
     let table = table.split("\n## ").next().unwrap();
@@ -65,10 +65,10 @@ pub(super) fn files(dir: &Path, out: &mut Vec<(String, String)>) {
     }
 }
 
-/// Where a path of the code begins: with a room of this crate or with the name of another crate.
+/// Where a path in the code begins: with a module of this crate or the name of another crate.
 #[derive(Debug, PartialEq, Eq)]
 enum Start {
-    Room(String),
+    Module(String),
     Crate(String),
 }
 
@@ -95,8 +95,8 @@ fn starts(code: TokenStream, depth: usize, out: &mut Vec<(usize, Start)>) {
                 let supers = tokens[i..].chunks(3).take_while(|c| is_word(&c[0], "super")).count();
                 if word == "crate" || (supers > 0 && supers >= depth) {
                     let after = if word == "crate" { i + 3 } else { i + supers * 3 };
-                    let rooms = tokens.get(after).map(first_words).unwrap_or_default();
-                    out.extend(rooms.into_iter().map(|room| (line, Start::Room(room))));
+                    let modules = tokens.get(after).map(first_words).unwrap_or_default();
+                    out.extend(modules.into_iter().map(|module| (line, Start::Module(module))));
                 } else if supers == 0 {
                     out.push((line, Start::Crate(word.to_string())));
                 }
@@ -152,7 +152,8 @@ fn module_path(path: &str) -> String {
 #[test]
 fn a_crate_has_its_source_and_the_tools_do_not_depend_on_the_server() {
     let manifest = |name: &str| fs::read_to_string(format!("src/{name}/Cargo.toml")).unwrap();
-    for name in ["core", "transport", "client", "console", "mirror", "tools", "histcheck"] {
+    for name in ["core", "sched", "transport", "client", "console", "mirror", "tools", "histcheck"]
+    {
         let manifest = manifest(name);
         assert!(manifest.contains("path = \"lib.rs\""), "{name}");
         assert!(!manifest.contains("../cluster") && !manifest.contains("../broker"), "{name}");
@@ -164,7 +165,7 @@ fn a_crate_has_its_source_and_the_tools_do_not_depend_on_the_server() {
 
 #[test]
 fn house_rules() {
-    let (rooms, landlords) = (rooms(), landlords());
+    let (modules, owners) = (modules(), owners());
     let (mut src, mut bad) = (Vec::new(), Vec::new());
     files(Path::new("src"), &mut src);
     for (path, text) in &src {
@@ -181,23 +182,23 @@ fn house_rules() {
             continue;
         }
         let path = &module_path(path);
-        let room_name = path.split('/').nth(1).unwrap_or_default();
+        let module_name = path.split('/').nth(1).unwrap_or_default();
         // `src/log/mod.rs` is the module `log`, `src/log/names.rs` one below it.
         let depth = path.split('/').count() - 1 - usize::from(stem == "mod.rs");
         let mut found = Vec::new();
         starts(text.parse().unwrap(), depth, &mut found);
-        check_landlords(path, &found, &landlords, &mut bad);
-        if room_name == "testing" || room_name.ends_with(".rs") {
+        check_owners(path, &found, &owners, &mut bad);
+        if module_name == "testing" || module_name.ends_with(".rs") {
             continue;
         }
-        let Some(room) = rooms.get(room_name) else {
-            bad.push(format!("{path}: no room of that name in ARCHITECTURE.md"));
+        let Some(module) = modules.get(module_name) else {
+            bad.push(format!("{path}: no module of that name in ARCHITECTURE.md"));
             continue;
         };
-        check_room(path, &found, room_name, room, &rooms, &mut bad);
+        check_module(path, &found, module_name, module, &modules, &mut bad);
         // Code under `#[cfg(test)]` may do anything.
         let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or(text);
-        check_lines(path, code, room_name, room, &mut bad);
+        check_lines(path, code, module_name, module, &mut bad);
     }
     bad.sort();
     assert!(bad.is_empty(), "\n{}", bad.join("\n"));
@@ -233,42 +234,42 @@ fn the_map_of_the_tests_is_whole() {
     assert!(bad.is_empty(), "\n{}", bad.join("\n"));
 }
 
-fn check_landlords(
+fn check_owners(
     path: &str,
     found: &[(usize, Start)],
-    landlords: &BTreeMap<String, Vec<String>>,
+    owners: &BTreeMap<String, Vec<String>>,
     bad: &mut Vec<String>,
 ) {
     for (line, start) in found {
         let Start::Crate(name) = start else { continue };
-        let Some(places) = landlords.get(name) else { continue };
+        let Some(places) = owners.get(name) else { continue };
         let here =
             |p: &String| path.starts_with(&format!("src/{p}/")) || path == format!("src/{p}.rs");
         if !places.iter().any(here) {
-            bad.push(format!("{path}:{line}: {name} belongs to {}", places.join(", ")));
+            bad.push(format!("{path}:{line}: {name} is owned by {}", places.join(", ")));
         }
     }
 }
 
-fn may_wait(path: &str, room: &Room) -> bool {
-    match room.waits.as_str() {
+fn may_wait(path: &str, module: &Module) -> bool {
+    match module.waits.as_str() {
         "yes" => true,
         "drivers" => path.ends_with("driver.rs"),
         _ => false,
     }
 }
 
-fn check_room(
+fn check_module(
     path: &str,
     found: &[(usize, Start)],
     name: &str,
-    room: &Room,
-    rooms: &BTreeMap<String, Room>,
+    module: &Module,
+    modules: &BTreeMap<String, Module>,
     bad: &mut Vec<String>,
 ) {
     for (line, start) in found {
         let to = match start {
-            Start::Room(to) => to.as_str(),
+            Start::Module(to) => to.as_str(),
             Start::Crate(name) => name.strip_prefix("vltava_").unwrap_or_default(),
         };
         // In a crate that is one module, `crate::quorum` may be a part of that crate.
@@ -277,17 +278,17 @@ fn check_room(
         if root.join("lib.rs").exists() && is_part {
             continue;
         }
-        if rooms.contains_key(to) && to != name && !room.uses.contains(to) {
+        if modules.contains_key(to) && to != name && !module.uses.contains(to) {
             bad.push(format!("{path}:{line}: {name} may not use {to}"));
         }
-        if to == "telemetry" && !may_wait(path, room) {
-            bad.push(format!("{path}:{line}: {to} is for drivers and waiting rooms"));
+        if to == "telemetry" && !may_wait(path, module) {
+            bad.push(format!("{path}:{line}: {to} is for drivers and modules that may wait"));
         }
     }
 }
 
-fn check_lines(path: &str, code: &str, name: &str, room: &Room, bad: &mut Vec<String>) {
-    let may_wait = may_wait(path, room);
+fn check_lines(path: &str, code: &str, name: &str, module: &Module, bad: &mut Vec<String>) {
+    let may_wait = may_wait(path, module);
     let machine =
         ["log", "controller", "replica", "coordinator", "share", "metadata"].contains(&name);
     for (n, line) in code.lines().enumerate() {
@@ -309,11 +310,11 @@ fn check_lines(path: &str, code: &str, name: &str, room: &Room, bad: &mut Vec<St
 
 /// The rules that `source`, as the file `path`, breaks.
 fn faults(path: &str, source: &str) -> Vec<String> {
-    let (rooms, mut found, mut bad) = (rooms(), Vec::new(), Vec::new());
+    let (modules, mut found, mut bad) = (modules(), Vec::new(), Vec::new());
     starts(source.parse().unwrap(), path.split('/').count() - 1, &mut found);
-    check_landlords(path, &found, &landlords(), &mut bad);
+    check_owners(path, &found, &owners(), &mut bad);
     let name = path.split('/').nth(1).unwrap();
-    check_room(path, &found, name, &rooms[name], &rooms, &mut bad);
+    check_module(path, &found, name, &modules[name], &modules, &mut bad);
     bad
 }
 
@@ -332,7 +333,7 @@ fn a_forbidden_import_is_found_wherever_it_stands() {
     let by_crate = faults("src/metrics/x.rs", "use vltava_tools::args;");
     assert_eq!(by_crate, ["src/metrics/x.rs:1: metrics may not use tools"]);
     let elsewhere = faults("src/log/x.rs", "use std::fmt;\nuse {\n    openraft::Raft,\n};");
-    assert_eq!(elsewhere, ["src/log/x.rs:3: openraft belongs to quorum"]);
+    assert_eq!(elsewhere, ["src/log/x.rs:3: openraft is owned by quorum"]);
     for fine in [
         "use crate::{base::server, config};",
         "use super::server;",

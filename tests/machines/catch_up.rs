@@ -8,8 +8,8 @@ use vltava_app::{
         ports::{Fs as _, OpenMode},
     },
     log::{
-        CleanTerms, Cleaning, Cursor, FileCache, Log, LogConfig, LogDir, LogError, LogInit,
-        ReadLimits, Recovery, Ward,
+        CleanOptions, Cleaning, Cursor, FileCache, Log, LogAccess, LogConfig, LogDir, LogError,
+        LogInit, ReadLimits, Recovery,
         gate::Reason,
         integrity::{PeerRead, Peers, ScrubScope, read_for_peer, repair, scrub},
     },
@@ -55,7 +55,7 @@ struct Replica {
     log: RefCell<Log>,
 }
 
-impl Ward for Replica {
+impl LogAccess for Replica {
     fn with<R>(&self, f: impl FnOnce(&mut Log) -> R) -> R {
         f(&mut self.log.borrow_mut())
     }
@@ -378,10 +378,10 @@ fn a_scrub_reopens_the_file_and_invalidates() {
 fn a_compaction_invalidates() {
     assert_invalidates(|replica| {
         let now = at(LATER);
-        let dirt = replica.with(|log| log.dirt(1000, now)).unwrap().unwrap();
-        let work = replica.with(|log| log.begin_cleaning(dirt));
+        let dirty_range = replica.with(|log| log.dirty_range(1000, now)).unwrap().unwrap();
+        let work = replica.with(|log| log.begin_cleaning(dirty_range));
 
-        let terms = CleanTerms {
+        let opts = CleanOptions {
             map_bytes: 1 << 20,
             map_load: 0.9,
             buffer_bytes: 4096,
@@ -389,7 +389,7 @@ fn a_compaction_invalidates() {
             now,
         };
         let mut pace = |_| true;
-        let mut cleaning = Cleaning::new(replica, &work, terms, &mut pace);
+        let mut cleaning = Cleaning::new(replica, &work, opts, &mut pace);
         cleaning.index().and_then(|()| cleaning.rewrite()).unwrap();
     });
 }

@@ -58,7 +58,7 @@ struct Agent {
     may_use: Partitions,
     /// Its subscription changed since it was last said.
     says_topics: bool,
-    /// An answer may be lost: it says all, and so is told all.
+    /// A response may be lost: it sends, and so receives, all fields.
     says_all: bool,
     waits: Option<Token>,
 }

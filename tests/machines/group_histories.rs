@@ -1,5 +1,5 @@
 //! Random histories of groups: clients that follow the protocol most of the time, a log that
-//! refuses, a high watermark that lags, reloads; and what must hold of all that clients are told.
+//! rejects appends, a high watermark that lags, reloads; and the invariants of all replies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,12 +53,12 @@ enum Doing {
     Consuming,
 }
 
-/// A history: agents, and what must hold of all that they are told.
+/// A history: agents, and the invariants of all replies to them.
 struct History {
     world: World,
     agents: Vec<Agent>,
-    asked: BTreeMap<Token, Call>,
-    /// The highest generation told, by group.
+    in_flight: BTreeMap<Token, Call>,
+    /// The highest generation seen, by group.
     generation: BTreeMap<Arc<str>, i32>,
     /// Shares given in each generation of a group, by member.
     shares: BTreeMap<(Arc<str>, i32), BTreeMap<Arc<str>, Bytes>>,
@@ -84,7 +84,7 @@ impl History {
         Self {
             world: World::new(settings),
             agents: (0..8).map(agent).collect(),
-            asked: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             generation: BTreeMap::new(),
             shares: BTreeMap::new(),
             offsets: BTreeMap::new(),
@@ -92,8 +92,8 @@ impl History {
         }
     }
 
-    fn ask(&mut self, call: Call) -> Token {
-        self.asked.insert(self.world.tokens + 1, call.clone());
+    fn submit(&mut self, call: Call) -> Token {
+        self.in_flight.insert(self.world.tokens + 1, call.clone());
         self.world.call(call)
     }
 
@@ -133,7 +133,7 @@ impl History {
         };
         let token = self.world.tokens + 1;
         self.agents[n].doing = Doing::Waiting(token);
-        self.ask(call);
+        self.submit(call);
     }
 
     fn join_call(&self, n: usize, dice: &mut Dice) -> Call {
@@ -191,7 +191,7 @@ impl History {
     fn hear_all(&mut self) {
         self.world.appends.clear();
         for (token, reply) in std::mem::take(&mut self.world.replies) {
-            let call = self.asked.remove(&token).expect("a call is answered once");
+            let call = self.in_flight.remove(&token).expect("a call is answered once");
             self.check(&call, &reply);
             let agent = self.agents.iter_mut().find(|a| a.doing == Doing::Waiting(token));
             if let Some(agent) = agent {
@@ -236,7 +236,7 @@ impl History {
             (Call::Fetch(call), Reply::Fetch(r)) if r.error == ErrorCode::None => {
                 let p = &r.topics[0].partitions[0];
                 let possible = &self.offsets[&(call.group.clone(), p.partition)];
-                let in_flight = self.asked.values().any(|c| matches!(c, Call::Commit(_)));
+                let in_flight = self.in_flight.values().any(|c| matches!(c, Call::Commit(_)));
                 assert!(
                     possible.contains(&p.offset) || in_flight,
                     "group {}: {p:?} is none of {possible:?}",
@@ -247,12 +247,12 @@ impl History {
         }
     }
 
-    /// Asks for all offsets; the answers are checked when they come.
-    fn ask_offsets(&mut self) {
+    /// Requests all offsets; the replies are checked on arrival.
+    fn request_offsets(&mut self) {
         for (group, partition) in self.offsets.keys().cloned().collect::<Vec<_>>() {
             let topic_id = Uuid::ZERO;
             let topic = FetchTopic { name: "t".into(), topic_id, partitions: vec![partition] };
-            self.ask(fetch(&group, Some(vec![topic]), false));
+            self.submit(fetch(&group, Some(vec![topic]), false));
         }
     }
 
@@ -320,7 +320,7 @@ fn random_history(seed: u64) -> usize {
                 history.world.commit_all();
             }
             47 => history.world.refuse = Some(ErrorCode::NotEnoughReplicas),
-            48 => history.ask_offsets(),
+            48 => history.request_offsets(),
             _ if dice.roll(6) == 0 => {
                 // The next leader's high watermark is behind at first.
                 let known = &mut history.world.high_watermark;
@@ -330,20 +330,20 @@ fn random_history(seed: u64) -> usize {
                 history.generation.clear();
                 history.shares.clear();
                 history.hear_all();
-                history.ask_offsets();
+                history.request_offsets();
             }
             _ => {}
         }
         history.hear_all();
     }
-    // Healed, every call is answered: nothing parks longer than the longest timer.
+    // Healed, every call gets a reply: nothing parks longer than the longest timer.
     history.world.follows = true;
     history.world.refuse = None;
     history.world.commit_all();
     history.world.advance(400_000);
     history.hear_all();
-    assert!(history.asked.is_empty(), "unanswered: {:?}", history.asked);
-    history.ask_offsets();
+    assert!(history.in_flight.is_empty(), "unanswered: {:?}", history.in_flight);
+    history.request_offsets();
     history.hear_all();
     // What the log says is what the shard says.
     let before = history.snapshot();

@@ -1,5 +1,5 @@
 //! Groups and offsets as stories: `tests/stories/group_*.txt` hold commands (`> …`) and the full
-//! trace of what the shard then does. `UPDATE=1` writes the traces anew.
+//! trace of what the shard then does. `UPDATE=1` rewrites the traces.
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
@@ -347,7 +347,7 @@ impl Story {
             Reply::ConsumerHeartbeat(r) => format!("consumer heartbeat {}", r.error.name()),
             Reply::TopicsDeleted(error) => format!("topics deleted {}", error.name()),
             Reply::EndTxn(error) => format!("end {}", error.name()),
-            // `share_histories` tells of share groups.
+            // `share_histories` covers share groups.
             Reply::ShareHeartbeat(_)
             | Reply::AlterShareOffsets(_)
             | Reply::DeleteShareOffsets(_)
@@ -399,11 +399,11 @@ fn stories() {
             continue;
         }
         let expected = std::fs::read_to_string(&path).unwrap();
-        let got = play(&expected);
+        let actual = play(&expected);
         if std::env::var_os("UPDATE").is_some() {
-            std::fs::write(&path, &got).unwrap();
+            std::fs::write(&path, &actual).unwrap();
         } else {
-            assert_eq!(got, expected, "{name}: UPDATE=1 takes the new trace");
+            assert_eq!(actual, expected, "{name}: UPDATE=1 takes the new trace");
         }
         played += 1;
     }

@@ -1,4 +1,4 @@
-//! One shard over a log in memory, with time that is told, for the stories and the histories.
+//! One shard over a log in memory, with a manual clock, for the stories and the histories.
 
 use std::sync::Arc;
 
@@ -44,10 +44,10 @@ pub(crate) struct World {
     pub(crate) tokens: Token,
     pub(crate) replies: Vec<(Token, Reply)>,
     pub(crate) appends: Vec<(Offset, Vec<Logged>)>,
-    /// Regular expressions that were looked up, before the shard is told.
+    /// Resolved regular expressions, before the shard is notified.
     pub(crate) resolved: Vec<(Arc<str>, Arc<str>, ResolvedRegexes)>,
     pub(crate) rebalances: Vec<Rebalance>,
-    /// What the share coordinators are asked.
+    /// Requests to the share coordinators.
     pub(crate) initializations: Vec<ShareInitialization>,
     pub(crate) image: Arc<Image>,
 }
@@ -124,8 +124,9 @@ impl World {
                             self.replies.push((token, reply));
                         }
                     }
-                    Effect::ResolveRegexes { group, member, regexes, image, sight } => {
-                        let resolved = regexes::resolve(&image, &regexes, &sight, self.now.wall_ms);
+                    Effect::ResolveRegexes { group, member, regexes, image, topic_filter } => {
+                        let resolved =
+                            regexes::resolve(&image, &regexes, &topic_filter, self.now.wall_ms);
                         self.resolved.push((group, member, resolved));
                     }
                     Effect::Rebalance(why) => self.rebalances.push(why),
@@ -166,7 +167,7 @@ impl World {
         Ok(Appended { last_offset, high_watermark: self.high_watermark })
     }
 
-    /// Tells the shard what was looked up.
+    /// Passes the lookups to the shard.
     pub(crate) fn resolve(&mut self) {
         for (group, member, resolved) in std::mem::take(&mut self.resolved) {
             self.step(|shard, now, out| {
@@ -175,7 +176,7 @@ impl World {
         }
     }
 
-    /// Replays metadata records, and tells the shard of the topics that they are about.
+    /// Replays metadata records, and notifies the shard of the affected topics.
     pub(crate) fn metadata(&mut self, records: &[metadata::Record]) {
         let mut delta = Delta::new(&self.image);
         let mut position = self.image.position;

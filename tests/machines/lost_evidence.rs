@@ -1,4 +1,4 @@
-//! Do recovery and repair keep wrong records out, where no CRC and no summary can tell?
+//! Do recovery and repair keep out wrong records that no CRC and no summary can detect?
 
 use std::{cell::RefCell, ops::Range, path::Path, sync::Arc};
 

@@ -1,5 +1,5 @@
-//! Do the machines decide rightly? Stories tell each step and its whole trace, histories are random
-//! and keep invariants. Logs lie in memory, and the time is told.
+//! Do the state machines decide correctly? Stories list each step and its whole trace, histories
+//! are random and keep invariants. Logs are in memory, and the clock is manual.
 
 mod catch_up;
 mod consumer_histories;

@@ -15,16 +15,16 @@ use vltava_app::{
     record::{Rules, Scratch, TimestampType},
     replica::{
         brokers::Brokers,
+        maintenance_driver::write_recovery_points,
         partition::{
             Committed, Isolation, Partition,
             follower::{FetchedPartition, Followed},
             lead::FollowerRead,
-            leader::{IsrAnswer, IsrProposal},
+            leader::{CommittedIsr, IsrProposal},
         },
         quota::ThrottledReplicas,
         settings::{PartitionSettings, Writers},
         table::{Dir, ReplicaTable},
-        upkeep_driver::write_recovery_points,
     },
     testing::{
         batches::Batch,
@@ -45,7 +45,7 @@ fn settings(min_isr: usize, durable: bool) -> Arc<PartitionSettings> {
             timestamp_after_max_ms: i64::MAX,
             compacted: false,
             compression: None,
-            inflated_bytes_max: 1 << 20,
+            decompressed_bytes_max: 1 << 20,
             record_bytes_max: usize::MAX,
         },
         log: Arc::new(LogConfig { flush_messages, ..LogConfig::default() }),
@@ -133,7 +133,7 @@ impl World {
         done
     }
 
-    /// One fetch of `from` by `by`; what the follower made of the answer.
+    /// One fetch of `from` by `by`; how the follower handled the response.
     fn fetch(&mut self, by: i32, from: i32) -> Result<Followed, ErrorCode> {
         let now = self.now;
         let at = self.part(by).next_fetch(now).expect("something to ask");
@@ -148,17 +148,17 @@ impl World {
             at_least_one: true,
             may_wait: true,
         };
-        let got = self.part(from).fetch_as_follower(&read, now).map_err(|r| r.code)?;
-        let answer = FetchedPartition {
+        let received = self.part(from).fetch_as_follower(&read, now).map_err(|r| r.code)?;
+        let reply = FetchedPartition {
             fetch_offset: at.offset,
             leader_epoch: at.current_leader_epoch,
             error: ErrorCode::None,
-            high_watermark: got.found.marks.high_watermark,
-            log_start: got.found.marks.log_start,
-            diverging: got.diverging,
-            records: content(&got.found.slices),
+            high_watermark: received.found.marks.high_watermark,
+            log_start: received.found.marks.log_start,
+            diverging: received.diverging,
+            records: content(&received.found.slices),
         };
-        Ok(self.part(by).fetched(&answer, now))
+        Ok(self.part(by).fetched(&reply, now))
     }
 
     /// Fetches until the follower has it all and the leader knows.
@@ -178,9 +178,9 @@ impl World {
         self.truth.isr = proposal.isr.iter().map(|(id, _)| *id).collect();
         self.truth.partition_epoch += 1;
         let (leader_epoch, partition_epoch) = (self.truth.leader_epoch, self.truth.partition_epoch);
-        let answer = IsrAnswer { leader_epoch, partition_epoch, isr: self.truth.isr.to_vec() };
+        let reply = CommittedIsr { leader_epoch, partition_epoch, isr: self.truth.isr.to_vec() };
         let now = self.now;
-        self.part(of).isr_answered(proposal, Ok(answer), now);
+        self.part(of).on_isr_response(proposal, Ok(reply), now);
     }
 
     fn marks(&mut self, of: i32) -> (Offset, Offset) {
@@ -285,7 +285,7 @@ fn who_waits_under_a_raised_minimum_waits_until_there_are_enough() {
     assert_eq!(members(Some(&shrink)), [1]);
     w.commit(1, &shrink);
     // One would have been enough when it was appended: no longer, so it is not committed, and the
-    // producer is told neither of success nor of NOT_ENOUGH_REPLICAS_AFTER_APPEND.
+    // producer gets neither success nor NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     assert_eq!((w.marks(1), wait.try_recv()), ((0, 1), Ok(None)));
     w.part(1).configure(settings(1, false));
     let now = w.now;
@@ -361,9 +361,9 @@ fn a_proposed_member_is_waited_for_although_the_answer_is_lost() {
     let wait = w.produce(1, 3).unwrap();
     assert!(wait.is_some(), "2 may be in the ISR and has not got it");
     let now = w.now;
-    assert!(w.part(1).isr_answered(&grow, Err(ErrorCode::RequestTimedOut), now));
+    assert!(w.part(1).on_isr_response(&grow, Err(ErrorCode::RequestTimedOut), now));
     assert_eq!(w.proposal(1), Some(grow.clone()), "the same again");
-    assert!(!w.part(1).isr_answered(&grow, Err(ErrorCode::InvalidUpdateVersion), now));
+    assert!(!w.part(1).on_isr_response(&grow, Err(ErrorCode::InvalidUpdateVersion), now));
     w.pass(1000);
     assert_eq!((w.proposal(1), w.marks(1).0), (None, 0));
     w.publish(&[1]);
@@ -525,7 +525,7 @@ fn offsets_of_all_logs_are_written_by_one_at_a_time() {
 #[test]
 fn nothing_is_led_by_metadata_of_the_last_life() {
     let table = table();
-    table.life.begin(Uuid([2; 16]));
+    table.incarnation_gate.begin(Uuid([2; 16]));
     let mut settings = |_: &str| settings(1, false);
 
     let old = image_of(1, &[1], 0);

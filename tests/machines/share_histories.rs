@@ -1,6 +1,6 @@
 //! Share groups (KIP-932) of one shard over a log in memory: single stories, and random histories in
 //! which members come, go and die, topics grow, the share coordinators fail or are late, the log
-//! refuses, and the shard is loaded anew. Nobody is given a partition that is not initialized, and
+//! rejects appends, and the shard reloads. Nobody is given a partition that is not initialized, and
 //! once things calm down every partition has readers.
 
 use std::{
@@ -76,20 +76,20 @@ fn take(world: &mut World, token: Token) -> Option<Reply> {
     Some(world.replies.remove(at).1)
 }
 
-fn answer(world: &mut World, call: Call) -> Reply {
+fn reply_to(world: &mut World, call: Call) -> Reply {
     let token = world.call(call);
     take(world, token).expect("it is answered at once")
 }
 
 fn beat(world: &mut World, member: &str, epoch: i32, topics: Option<&str>) -> ShareHeartbeatReply {
-    match answer(world, heartbeat(member, epoch, topics)) {
+    match reply_to(world, heartbeat(member, epoch, topics)) {
         Reply::ShareHeartbeat(reply) => reply,
         other => panic!("{other:?}"),
     }
 }
 
-/// What the share coordinators are asked now, as `topic-partition@offset/epoch`.
-fn asked(world: &World) -> Vec<String> {
+/// Pending share coordinator requests, as `topic-partition@offset/epoch`.
+fn pending_requests(world: &World) -> Vec<String> {
     let show = |i: &ShareInitialization| {
         i.offsets
             .iter()
@@ -100,9 +100,9 @@ fn asked(world: &World) -> Vec<String> {
 }
 
 fn initialize_all(world: &mut World, code: ErrorCode) {
-    for asked in std::mem::take(&mut world.initializations) {
-        let codes = vec![code; asked.offsets.len()];
-        world.step(|shard, now, out| shard.shares_initialized(asked.id, codes, now, out));
+    for requested in std::mem::take(&mut world.initializations) {
+        let codes = vec![code; requested.offsets.len()];
+        world.step(|shard, now, out| shard.shares_initialized(requested.id, codes, now, out));
     }
 }
 
@@ -124,10 +124,10 @@ fn members_are_given_partitions_once_these_are_initialized_and_share_them() {
     let joined = beat(&mut w, "a", 0, Some("t"));
     assert_eq!((joined.error, joined.epoch, given(&joined)), (NONE, 2, Some(String::new())));
     assert_eq!(joined.heartbeat_interval_ms, 5_000);
-    assert_eq!(asked(&w), ["t-0@-1/2", "t-1@-1/2"]);
+    assert_eq!(pending_requests(&w), ["t-0@-1/2", "t-1@-1/2"]);
     let again = beat(&mut w, "a", 2, None);
     assert_eq!((again.epoch, given(&again)), (2, None));
-    assert_eq!(asked(&w).len(), 2, "it is not asked twice");
+    assert_eq!(pending_requests(&w).len(), 2, "it is not asked twice");
 
     initialize_all(&mut w, NONE);
     let told = beat(&mut w, "a", 2, None);
@@ -142,7 +142,7 @@ fn members_are_given_partitions_once_these_are_initialized_and_share_them() {
     let third = beat(&mut w, "c", 0, Some("t"));
     assert_eq!(shown(third.assignment.as_ref().unwrap()).len(), "t{0}".len(), "it is shared");
 
-    // A member that missed the answer comes with the epoch before, others are fenced.
+    // A member that missed the reply comes with the previous epoch, others are fenced.
     assert_eq!(beat(&mut w, "a", 3, None).error, NONE);
     let fenced = beat(&mut w, "a", 1, None);
     assert_eq!(fenced.error, ErrorCode::FencedMemberEpoch);
@@ -165,16 +165,16 @@ fn what_was_not_initialized_is_asked_again() {
     initialize_all(&mut w, ErrorCode::CoordinatorNotAvailable);
     let quiet = w.appends.len();
     beat(&mut w, "a", 2, None);
-    assert_eq!(asked(&w), ["t-0@-1/2"], "after a failure");
+    assert_eq!(pending_requests(&w), ["t-0@-1/2"], "after a failure");
     assert_eq!(w.appends.len(), quiet, "the log says so already");
     w.load();
     w.initializations.clear();
     beat(&mut w, "a", 2, None);
-    assert_eq!(asked(&w), ["t-0@-1/2"], "by the next leader");
+    assert_eq!(pending_requests(&w), ["t-0@-1/2"], "by the next leader");
     // The topic grows meanwhile.
     w.metadata(&partitions("t", 1..3));
     let told = beat(&mut w, "a", 2, None);
-    assert_eq!(asked(&w), ["t-0@-1/2", "t-1@-1/3", "t-2@-1/3"]);
+    assert_eq!(pending_requests(&w), ["t-0@-1/2", "t-1@-1/3", "t-2@-1/3"]);
     initialize_all(&mut w, NONE);
     let told = beat(&mut w, "a", told.epoch, None);
     assert_eq!(given(&told).as_deref(), Some("t{0,1,2}"));
@@ -187,15 +187,15 @@ fn what_was_not_initialized_is_asked_again() {
     w.commit_all();
     assert_eq!(given(&beat(&mut w, "a", told.epoch, None)).as_deref(), Some("t{0,1,2}"));
     assert_eq!(given(&beat(&mut w, "a", told.epoch, None)), None, "it is repeated only once");
-    assert!(asked(&w).is_empty());
+    assert!(pending_requests(&w).is_empty());
 
-    // An answer that comes to a topic that is gone changes nothing.
+    // A reply for a deleted topic changes nothing.
     w.metadata(&partitions("t", 3..4));
     beat(&mut w, "a", told.epoch, None);
-    assert_eq!(asked(&w).len(), 1);
+    assert_eq!(pending_requests(&w).len(), 1);
     w.metadata(&[Metadata::RemoveTopic { id: topic_id("t") }]);
     let gone = Call::TopicsDeleted(vec![("t".into(), topic_id("t"))]);
-    assert_eq!(answer(&mut w, gone), Reply::TopicsDeleted(NONE));
+    assert_eq!(reply_to(&mut w, gone), Reply::TopicsDeleted(NONE));
     initialize_all(&mut w, NONE);
     assert!(w.shard.as_ref().unwrap().initialized_shares("g").is_empty());
     let epoch = w.shard.as_ref().unwrap().describe_share_group("g").unwrap().members[0].epoch;
@@ -208,15 +208,15 @@ fn a_heartbeat_whose_record_is_refused_asks_nothing() {
     create(&mut w, "t", 1);
     w.refuse = Some(ErrorCode::NotEnoughReplicas);
     assert_eq!(beat(&mut w, "a", 0, Some("t")).error, ErrorCode::CoordinatorNotAvailable);
-    assert!(asked(&w).is_empty());
+    assert!(pending_requests(&w).is_empty());
     // Nor one that is not committed yet.
     w.follows = false;
     let token = w.call(heartbeat("a", 0, Some("t")));
-    assert!(take(&mut w, token).is_none() && asked(&w).is_empty());
+    assert!(take(&mut w, token).is_none() && pending_requests(&w).is_empty());
     assert!(w.shard.as_ref().unwrap().describe_share_group("g").is_none(), "readers see what is");
     w.commit_all();
     assert!(take(&mut w, token).is_some());
-    assert_eq!(asked(&w), ["t-0@-1/2"]);
+    assert_eq!(pending_requests(&w), ["t-0@-1/2"]);
 }
 
 fn alter(world: &mut World, offset: i64) -> Token {
@@ -232,7 +232,7 @@ fn offsets_of_a_group_without_members_are_moved_and_deleted() {
     // The group begins with it.
     let token = alter(&mut w, 7);
     assert!(take(&mut w, token).is_none(), "it waits for the share coordinators");
-    assert_eq!(asked(&w), ["t-0@7/2"], "a reset raises the epoch");
+    assert_eq!(pending_requests(&w), ["t-0@7/2"], "a reset raises the epoch");
     let busy = alter(&mut w, 8);
     assert!(matches!(take(&mut w, busy), Some(Reply::AlterShareOffsets(r))
             if r.error == ErrorCode::CoordinatorNotAvailable));
@@ -241,14 +241,14 @@ fn offsets_of_a_group_without_members_are_moved_and_deleted() {
             if r.codes == [NONE] && r.error == NONE));
     let joined = beat(&mut w, "a", 0, Some("t+u"));
     assert_eq!(given(&joined).as_deref(), Some("t{0}"));
-    assert_eq!(asked(&w), ["u-0@-1/3", "u-1@-1/3"]);
+    assert_eq!(pending_requests(&w), ["u-0@-1/3", "u-1@-1/3"]);
     initialize_all(&mut w, NONE);
     let token = alter(&mut w, 9);
     let delete = |topics: &[&str]| {
         let topics = topics.iter().map(|t| Arc::from(*t)).collect();
         Call::DeleteShareOffsets(DeleteShareOffsetsCall { group: "g".into(), topics })
     };
-    for reply in [take(&mut w, token), Some(answer(&mut w, delete(&["t"])))] {
+    for reply in [take(&mut w, token), Some(reply_to(&mut w, delete(&["t"])))] {
         match reply {
             Some(Reply::AlterShareOffsets(r)) => assert_eq!(r.error, ErrorCode::NonEmptyGroup),
             Some(Reply::DeleteShareOffsets(r)) => assert_eq!(r.error, ErrorCode::NonEmptyGroup),
@@ -258,14 +258,14 @@ fn offsets_of_a_group_without_members_are_moved_and_deleted() {
     beat(&mut w, "a", -1, None);
     let expected = vec![("u".into(), Some((topic_id("u"), [0, 1].into()))), ("v".into(), None)];
     for _ in 0..2 {
-        // The share coordinators may have failed: it is told again.
-        match answer(&mut w, delete(&["u", "v"])) {
+        // The share coordinators may have failed: it is returned again.
+        match reply_to(&mut w, delete(&["u", "v"])) {
             Reply::DeleteShareOffsets(reply) => assert_eq!(reply.topics, expected),
             other => panic!("{other:?}"),
         }
     }
     let done = Call::ShareOffsetsDeleted("g".into(), vec![topic_id("u")]);
-    assert_eq!(answer(&mut w, done), Reply::ShareOffsetsDeleted(NONE));
+    assert_eq!(reply_to(&mut w, done), Reply::ShareOffsetsDeleted(NONE));
     let left: Partitions = [(topic_id("t"), [0].into())].into();
     assert_eq!(w.shard.as_ref().unwrap().initialized_shares("g"), left);
 }
@@ -277,16 +277,16 @@ fn a_group_is_deleted_after_its_state() {
     beat(&mut w, "a", 0, Some("t"));
     let begin = || Call::BeginShareDeletions(vec!["g".into(), "other".into()]);
     let refused = |error| Reply::ShareDeletions(vec![("g".into(), Err(error))]);
-    assert_eq!(answer(&mut w, begin()), refused(ErrorCode::NonEmptyGroup));
+    assert_eq!(reply_to(&mut w, begin()), refused(ErrorCode::NonEmptyGroup));
     beat(&mut w, "a", -1, None);
-    assert_eq!(answer(&mut w, begin()), refused(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(reply_to(&mut w, begin()), refused(ErrorCode::CoordinatorNotAvailable));
     initialize_all(&mut w, ErrorCode::RequestTimedOut);
     let all: Partitions = [(topic_id("t"), [0, 1].into())].into();
     for _ in 0..2 {
         let told = Reply::ShareDeletions(vec![("g".into(), Ok(all.clone()))]);
-        assert_eq!(answer(&mut w, begin()), told, "what is under way may have been done, too");
+        assert_eq!(reply_to(&mut w, begin()), told, "what is under way may have been done, too");
     }
-    let gone = answer(&mut w, Call::DeleteGroups(vec!["g".into()]));
+    let gone = reply_to(&mut w, Call::DeleteGroups(vec!["g".into()]));
     assert_eq!(gone, Reply::DeleteGroups(vec![("g".into(), NONE)]));
     assert!(w.shard.as_ref().unwrap().describe_share_group("g").is_none());
     w.load();
@@ -312,7 +312,7 @@ fn a_name_belongs_to_one_kind_of_group() {
         can_skip_assignment: false,
         unique: [1; 16],
     };
-    let Reply::Join(reply) = answer(&mut w, Call::Join(join.clone())) else { panic!() };
+    let Reply::Join(reply) = reply_to(&mut w, Call::Join(join.clone())) else { panic!() };
     assert_eq!(reply.error, ErrorCode::InconsistentGroupProtocol);
     let consumer = ConsumerHeartbeatCall {
         group: "g".into(),
@@ -329,7 +329,7 @@ fn a_name_belongs_to_one_kind_of_group() {
         unique: [1; 16],
     };
     let call = Call::ConsumerHeartbeat(Box::new(consumer));
-    let Reply::ConsumerHeartbeat(reply) = answer(&mut w, call) else { panic!() };
+    let Reply::ConsumerHeartbeat(reply) = reply_to(&mut w, call) else { panic!() };
     assert_eq!(reply.error, ErrorCode::GroupIdNotFound);
     let commit = CommitCall {
         group: "g".into(),
@@ -340,7 +340,7 @@ fn a_name_belongs_to_one_kind_of_group() {
         knows_group_id_not_found: true,
         topics: vec![],
     };
-    let Reply::Commit(reply) = answer(&mut w, Call::Commit(commit)) else { panic!() };
+    let Reply::Commit(reply) = reply_to(&mut w, Call::Commit(commit)) else { panic!() };
     assert_eq!(reply.error, ErrorCode::GroupIdNotFound);
 
     let other = w.call(Call::Join(JoinCall { group: "h".into(), ..join }));
@@ -352,7 +352,7 @@ fn a_name_belongs_to_one_kind_of_group() {
         rack: None,
         topics: Some(names("t")),
     };
-    let reply = answer(&mut w, Call::ShareHeartbeat(Box::new(share)));
+    let reply = reply_to(&mut w, Call::ShareHeartbeat(Box::new(share)));
     let Reply::ShareHeartbeat(reply) = reply else { panic!() };
     assert_eq!(reply.message.as_deref(), Some("Group h is not a share group."));
     assert!(take(&mut w, other).is_none_or(|r| matches!(r, Reply::Join(_))));
@@ -468,7 +468,7 @@ impl History {
             9..=11 => {
                 let code = [NONE, NONE, ErrorCode::CoordinatorNotAvailable]
                     [usize::try_from(self.dice.roll(3)).unwrap()];
-                self.check_asked();
+                self.check_requests();
                 initialize_all(&mut self.w, code);
             }
             12 => self.w.refuse = Some(ErrorCode::NotEnoughReplicas),
@@ -478,7 +478,7 @@ impl History {
                 self.w.commit_all();
             }
             _ => {
-                // What is asked may still be done by the share coordinators.
+                // The share coordinators may still execute pending requests.
                 self.w.load();
                 self.w.initializations.clear();
             }
@@ -486,8 +486,8 @@ impl History {
         self.collect();
     }
 
-    /// Nothing is asked twice at once.
-    fn check_asked(&self) {
+    /// No request is in flight twice.
+    fn check_requests(&self) {
         let mut all = BTreeSet::new();
         for (topic, partition, _) in self.w.initializations.iter().flat_map(|i| &i.offsets) {
             assert!(all.insert((*topic, *partition)), "asked twice");
@@ -503,7 +503,7 @@ impl History {
                 .entry(name.to_owned())
                 .or_insert_with(|| Agent { topics: "a+b".into(), ..Agent::default() });
         }
-        // Ghosts leave, and answers that were lost are given again.
+        // Ghosts leave, and lost replies are sent again.
         for _ in 0..12 {
             let names: Vec<_> = self.agents.keys().cloned().collect();
             for name in names {
@@ -571,5 +571,5 @@ fn a_partition_added_to_a_known_topic_starts_at_offset_zero() {
     initialize_all(&mut w, NONE);
     w.metadata(&partitions("t", 1..2));
     beat(&mut w, "a", 2, None);
-    assert_eq!(asked(&w), ["t-1@0/3"]);
+    assert_eq!(pending_requests(&w), ["t-1@0/3"]);
 }

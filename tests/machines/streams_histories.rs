@@ -74,7 +74,7 @@ struct Agent {
     owned: TaskSets,
     /// What the coordinator last said it may use.
     may_use: TaskSets,
-    /// Who answers queries about which partitions, and the epoch of that; as told.
+    /// Who serves queries for which partitions, and the epoch of that; as received.
     endpoints: Endpoints,
     endpoint_epoch: i32,
     waits: Option<Token>,
@@ -273,7 +273,7 @@ impl History {
                 self.hear();
                 let agent = &mut self.agents[n];
                 if agent.waits.take().is_some() {
-                    // The answer was lost: it may have been given anything, and joins anew.
+                    // The reply was lost: it may have been assigned anything, and rejoins.
                     agent.forget_tasks();
                     agent.epoch = 0;
                 }
@@ -317,7 +317,7 @@ impl History {
 }
 
 impl Agent {
-    /// Where its process answers queries.
+    /// Where its process serves queries.
     fn port(&self) -> u16 {
         self.process[1..].parse().unwrap()
     }
@@ -360,7 +360,7 @@ impl Agent {
             | ErrorCode::UnknownMemberId
             | ErrorCode::GroupIdNotFound
             | ErrorCode::FencedInstanceId => self.forget(),
-            // What it was to be told is lost: it gives up all, and asks for it by joining.
+            // The reply is lost: it gives up everything, and requests it by joining.
             _ => {
                 self.forget_tasks();
                 self.epoch = 0;

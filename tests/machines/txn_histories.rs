@@ -1,7 +1,7 @@
 //! Random histories of transactions: producers, some of them zombies, a log that refuses, a high
 //! watermark that lags, leaders that lose what was not committed, markers that come late and twice.
-//! Whatever happens, a transaction is committed as a whole or not at all, and what a producer was
-//! told of its end is so.
+//! Whatever happens, a transaction is committed as a whole or not at all, and the outcome reported
+//! to its producer is true.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,7 +73,7 @@ enum Doing {
     Idle,
     /// Partitions of the transaction that are acknowledged.
     Open(BTreeSet<TopicPartition>),
-    /// Asked for this end, and does not know what became of it.
+    /// Requested this end, and does not know the outcome.
     Ending(bool),
 }
 
@@ -85,7 +85,7 @@ struct Client {
     doing: Doing,
     /// Number of the current transaction.
     txn: u64,
-    asked: Option<(Token, TxnCall)>,
+    in_flight: Option<(Token, TxnCall)>,
 }
 
 struct History {
@@ -93,8 +93,8 @@ struct History {
     clients: Vec<Client>,
     partitions: BTreeMap<TopicPartition, Partition>,
     txns: u64,
-    /// What clients were told of their transactions.
-    told: BTreeMap<u64, Fate>,
+    /// The transaction outcomes reported to clients.
+    reported: BTreeMap<u64, Fate>,
     /// Who was given which producer id and epoch.
     given: BTreeMap<(i64, i16), usize>,
     committed: usize,
@@ -109,7 +109,7 @@ impl History {
             producer: Producer::NONE,
             doing: Doing::Lost(None),
             txn: 0,
-            asked: None,
+            in_flight: None,
         };
         let mut world = World::new(settings, if dice.roll(3) == 0 { 1 } else { 2 });
         if dice.roll(3) == 0 {
@@ -144,7 +144,7 @@ impl History {
             clients,
             partitions: (0..3).map(|p| (("t".into(), p), Partition::default())).collect(),
             txns: 0,
-            told: BTreeMap::new(),
+            reported: BTreeMap::new(),
             given: BTreeMap::new(),
             committed: 0,
         }
@@ -152,7 +152,7 @@ impl History {
 
     fn act(&mut self, n: usize, dice: &mut Dice) {
         let client = &self.clients[n];
-        if client.asked.is_some() {
+        if client.in_flight.is_some() {
             return;
         }
         let (id, producer) = (client.id.clone(), client.producer);
@@ -196,12 +196,12 @@ impl History {
                 TxnCall::End(EndCall { id, producer, commit, client_version })
             }
         };
-        self.ask(n, call);
+        self.submit(n, call);
     }
 
-    fn ask(&mut self, n: usize, call: TxnCall) {
+    fn submit(&mut self, n: usize, call: TxnCall) {
         let token = self.world.tokens + 1;
-        self.clients[n].asked = Some((token, call.clone()));
+        self.clients[n].in_flight = Some((token, call.clone()));
         self.world.call(call);
         self.hear();
     }
@@ -236,9 +236,9 @@ impl History {
 
     fn hear(&mut self) {
         for (token, reply) in std::mem::take(&mut self.world.replies) {
-            let asked = |c: &Client| c.asked.as_ref().is_some_and(|(t, _)| *t == token);
+            let asked = |c: &Client| c.in_flight.as_ref().is_some_and(|(t, _)| *t == token);
             let n = self.clients.iter().position(asked).expect("an answer is asked for, and once");
-            let (_, call) = self.clients[n].asked.take().unwrap();
+            let (_, call) = self.clients[n].in_flight.take().unwrap();
             self.learn(n, &call, &reply);
         }
     }
@@ -256,7 +256,7 @@ impl History {
             (TxnCall::Init(init), TxnReply::Producer(Ok(producer))) => {
                 let key = (producer.id, producer.epoch);
                 let before = self.given.insert(key, n);
-                // Two that call themselves the same are told the same.
+                // Two that claim the same identity get the same reply.
                 let claimed = init.expected.is_some();
                 assert!(before.is_none() || claimed, "{producer:?} is given to {before:?} and {n}");
                 (client.producer, client.doing) = (*producer, Doing::Idle);
@@ -271,7 +271,7 @@ impl History {
             }
             (TxnCall::End(end), TxnReply::Producer(Ok(producer))) => {
                 let fate = if end.commit { Fate::Committed } else { Fate::Aborted };
-                self.told.insert(client.txn, fate);
+                self.reported.insert(client.txn, fate);
                 self.committed += usize::from(end.commit);
                 if client.version >= 2 {
                     client.producer = *producer;
@@ -282,7 +282,7 @@ impl History {
         }
     }
 
-    /// Some markers are written; of some the answer is lost.
+    /// Some markers are written; some replies are lost.
     fn mark(&mut self, dice: &mut Dice, all: bool) {
         for markers in std::mem::take(&mut self.world.to_mark) {
             if !self.world.shard.as_ref().unwrap().wants_markers(&markers.id, markers.run) {
@@ -355,7 +355,7 @@ impl History {
                 assert_ne!(write.2, Fate::Open, "{write:?} hangs on {at:?}");
             }
         }
-        let mut fates: BTreeMap<u64, Fate> = self.told.clone();
+        let mut fates: BTreeMap<u64, Fate> = self.reported.clone();
         for (at, partition) in &self.partitions {
             for (producer, txn, fate) in &partition.written {
                 let known = fates.entry(*txn).or_insert(*fate);

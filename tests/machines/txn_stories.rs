@@ -1,5 +1,5 @@
 //! Transactions as stories: `tests/stories/txn_*.txt` hold commands (`> …`) and the full trace of
-//! what the shard then does. `UPDATE=1` writes the traces anew.
+//! what the shard then does. `UPDATE=1` rewrites the traces.
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 

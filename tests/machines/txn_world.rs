@@ -1,4 +1,4 @@
-//! One shard of transactions over a log in memory, with time that is told, for the stories and the
+//! One shard of transactions over a log in memory, with a manual clock, for the stories and the
 //! histories.
 
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct World {
     pub(crate) tokens: Token,
     pub(crate) replies: Vec<(Token, TxnReply)>,
     pub(crate) appends: Vec<TxnRecord>,
-    /// Told since they were last looked at.
+    /// Emitted since they were last checked.
     pub(crate) marks: Vec<Markers>,
     /// Markers to write.
     pub(crate) to_mark: Vec<Markers>,
@@ -172,7 +172,7 @@ impl World {
         token
     }
 
-    /// Tells the shard that these partitions have the markers of that ending.
+    /// Notifies the shard that these partitions have that ending's markers.
     pub(crate) fn marked(&mut self, markers: &Markers, partitions: &[TopicPartition]) {
         let (id, run) = (&markers.id, markers.run);
         self.step(|shard, at, out| shard.marked(id, run, partitions, at, out));

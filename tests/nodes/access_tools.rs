@@ -36,7 +36,12 @@ fn cluster() -> Cluster {
 }
 
 /// Standard output, standard error and exit code of a tool. `login`: the properties of who logs in.
-fn told(node: &Node, login: Option<&str>, args: &[&str], answer: &str) -> (String, String, i32) {
+fn tool_output(
+    node: &Node,
+    login: Option<&str>,
+    args: &[&str],
+    response: &str,
+) -> (String, String, i32) {
     let (tool, args) = args.split_first().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
     command.arg0(format!("kafka-{tool}.sh")).args(args);
@@ -55,20 +60,20 @@ fn told(node: &Node, login: Option<&str>, args: &[&str], answer: &str) -> (Strin
     let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = pipes.spawn().unwrap();
     // Most tools end without having read it.
-    let _ = process.stdin.take().unwrap().write_all(answer.as_bytes());
+    let _ = process.stdin.take().unwrap().write_all(response.as_bytes());
     let output = process.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (text(output.stdout), text(output.stderr), output.status.code().unwrap())
 }
 
-/// What a tool prints that does what it is told.
-fn said(node: &Node, args: &str) -> String {
-    said_to(node, None, args)
+/// The output of a tool that succeeds.
+fn stdout_of(node: &Node, args: &str) -> String {
+    stdout_as(node, None, args)
 }
 
-fn said_to(node: &Node, login: Option<&str>, args: &str) -> String {
+fn stdout_as(node: &Node, login: Option<&str>, args: &str) -> String {
     let words: Vec<&str> = args.split(' ').collect();
-    let (text, error, code) = told(node, login, &words, "");
+    let (text, error, code) = tool_output(node, login, &words, "");
     assert_eq!(code, 0, "{args}: {text}{error}");
     text
 }
@@ -92,15 +97,15 @@ fn users_are_made_and_allowed_what_they_need() {
     node.create("secrets", 1);
     let both = "configs --alter --user alice --add-config \
                 SCRAM-SHA-256=[iterations=8192,password=a=b],SCRAM-SHA-512=[password=a=b]";
-    assert_eq!(said(node, both), "Completed updating config for user alice.\n");
+    assert_eq!(stdout_of(node, both), "Completed updating config for user alice.\n");
     let shown = "SCRAM credential configs for user-principal 'alice' are \
                  SCRAM-SHA-256=iterations=8192, SCRAM-SHA-512=iterations=4096\n";
-    assert_eq!(said(node, "configs --describe --entity-type users"), shown);
+    assert_eq!(stdout_of(node, "configs --describe --entity-type users"), shown);
     let alice = login("alice", "a=b");
-    let topics = || said_to(node, Some(&alice), "topics --list");
+    let topics = || stdout_as(node, Some(&alice), "topics --list");
     assert_eq!(topics(), "\n", "she is in, and sees nothing");
 
-    let added = said(
+    let added = stdout_of(
         node,
         "acls --add --allow-principal User:alice --consumer --topic ord --group g \
                             --resource-pattern-type prefixed",
@@ -108,10 +113,10 @@ fn users_are_made_and_allowed_what_they_need() {
     let line = "\t(principal=User:alice, host=*, operation=READ, permissionType=ALLOW)";
     assert!(added.contains("(resourceType=TOPIC, name=ord, patternType=PREFIXED)`: \n"), "{added}");
     assert_eq!(topics(), "orders\n");
-    assert_eq!(said(node, "acls --list --topic orders"), "");
+    assert_eq!(stdout_of(node, "acls --list --topic orders"), "");
     let concerning = "acls --list --topic orders --resource-pattern-type match";
-    assert!(said(node, concerning).contains(line));
-    let json: Vec<Value> = serde_json::from_str(&said(node, "acls --list --json")).unwrap();
+    assert!(stdout_of(node, concerning).contains(line));
+    let json: Vec<Value> = serde_json::from_str(&stdout_of(node, "acls --list --json")).unwrap();
     assert_eq!((json.len(), json[0]["operation"].as_str()), (3, Some("READ")));
 
     let to = node.address();
@@ -127,34 +132,37 @@ fn users_are_made_and_allowed_what_they_need() {
         ("User:ANONYMOUS", "Alter", "cluster", 0, "allowed: SuperUser"),
         ("alice", "Read", "topic:orders", 1, ""),
     ] {
-        let (told, ended) = acl(&["explain", who, wish, resource, "--bootstrap-server", &to]);
-        assert!(ended == code && told.starts_with(why), "{who} {wish} {resource}: {ended} {told}");
+        let (output, ended) = acl(&["explain", who, wish, resource, "--bootstrap-server", &to]);
+        assert!(
+            ended == code && output.starts_with(why),
+            "{who} {wish} {resource}: {ended} {output}"
+        );
     }
 
     let remove = ["acls", "--remove", "--topic", "ord", "--resource-pattern-type", "prefixed"];
-    for (answer, code, left) in [("", 1, "orders\n"), ("n\n", 0, "orders\n"), ("y\n", 0, "\n")] {
-        let (text, _, ended) = told(node, None, &remove, answer);
+    for (response, code, left) in [("", 1, "orders\n"), ("n\n", 0, "orders\n"), ("y\n", 0, "\n")] {
+        let (text, _, ended) = tool_output(node, None, &remove, response);
         assert!(text.starts_with("Are you sure you want to delete all ACLs"), "{text}");
-        assert_eq!((ended, topics()), (code, left.to_owned()), "{answer}");
+        assert_eq!((ended, topics()), (code, left.to_owned()), "{response}");
     }
 
     let refused = "configs --alter --user alice --add-config SCRAM-SHA-512=[password=new-secret]";
     let words: Vec<&str> = refused.split(' ').collect();
-    let (_, error, code) = told(node, Some(&alice), &words, "");
+    let (_, error, code) = tool_output(node, Some(&alice), &words, "");
     assert!(code == 1 && error.contains("ClusterAuthorizationException"), "{error}");
     assert!(!error.contains("new-secret"), "{error}");
     let log = node.dir.join("node.log");
     let (learned, _) = acl(&["learn", log.to_str().unwrap(), "--bootstrap-server", &to]);
     let rule = "--add --allow-principal User:alice --operation Alter --cluster";
     assert_eq!(learned, format!("kafka-acls.sh --bootstrap-server {to} {rule}\n"));
-    said(node, rule.replace("--add", "acls --add").as_str());
+    stdout_of(node, rule.replace("--add", "acls --add").as_str());
     let why = acl(&["explain", "User:alice", "Alter", "cluster", "--bootstrap-server", &to]).0;
     assert!(why.starts_with("allowed: "), "{why}");
     let both = "configs --alter --user alice --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
-    said(node, both);
-    assert_eq!(said(node, "configs --describe --user alice"), "");
+    stdout_of(node, both);
+    assert_eq!(stdout_of(node, "configs --describe --user alice"), "");
     let words: Vec<&str> = both.split(' ').collect();
-    assert_eq!(told(node, None, &words, "").2, 1, "they are gone");
+    assert_eq!(tool_output(node, None, &words, "").2, 1, "they are gone");
 }
 
 #[test]
@@ -172,7 +180,7 @@ fn limits_are_set_for_users_clients_and_addresses() {
             "the default user-principal, client-id 'c'",
         ),
     ] {
-        said(node, &format!("configs --alter {who} --add-config {key}"));
+        stdout_of(node, &format!("configs --alter {who} --add-config {key}"));
         let (key, value) = key.split_once('=').unwrap();
         let value = match value {
             "20000000" => "2.0E7".to_owned(),
@@ -180,14 +188,14 @@ fn limits_are_set_for_users_clients_and_addresses() {
             value => value.to_owned(),
         };
         let expected = format!("Quota configs for {shown} are {key}={value}\n");
-        assert_eq!(said(node, &format!("configs --describe {who}")), expected);
+        assert_eq!(stdout_of(node, &format!("configs --describe {who}")), expected);
     }
-    let json = said(node, "configs --describe --entity-type users --json");
+    let json = stdout_of(node, "configs --describe --entity-type users --json");
     let expected = "[{\"entity\":{\"user\":null},\"quotas\":{\"request_percentage\":12.5}},\
                     {\"entity\":{\"user\":\"a\"},\"quotas\":{\"producer_byte_rate\":20000000.0}}]\n";
     assert_eq!(json, expected);
-    said(node, "configs --alter --user a --delete-config producer_byte_rate");
-    assert_eq!(said(node, "configs --describe --user a"), "");
+    stdout_of(node, "configs --alter --user a --delete-config producer_byte_rate");
+    assert_eq!(stdout_of(node, "configs --describe --user a"), "");
 }
 
 #[test]
@@ -197,10 +205,10 @@ fn a_token_is_made_and_lets_its_owner_in_until_it_ends() {
     node.create("t", 1);
     let file = node.dir.join("password.properties");
     fs::write(&file, "\u{feff}# by an editor\r\nSCRAM-SHA-512=[password=x]\r\n").unwrap();
-    said(node, &format!("configs --alter --user alice --add-config-file {}", file.display()));
-    said(node, "acls --add --allow-principal User:alice --operation Describe --topic t");
+    stdout_of(node, &format!("configs --alter --user alice --add-config-file {}", file.display()));
+    stdout_of(node, "acls --add --allow-principal User:alice --operation Describe --topic t");
     let alice = login("alice", "x");
-    let made = said_to(
+    let made = stdout_as(
         node,
         Some(&alice),
         "delegation-tokens --create --max-life-time-period -1 --renewer-principal User:bob --json",
@@ -213,15 +221,15 @@ fn a_token_is_made_and_lets_its_owner_in_until_it_ends() {
     let hmac = token["hmac"].as_str().unwrap();
     let by_token = login(token["tokenId"].as_str().unwrap(), hmac);
     let by_token = by_token.replace(';', " tokenauth=\"true\";");
-    assert_eq!(said_to(node, Some(&by_token), "topics --list"), "t\n");
-    let described = said_to(node, Some(&alice), "delegation-tokens --describe");
+    assert_eq!(stdout_as(node, Some(&by_token), "topics --list"), "t\n");
+    let described = stdout_as(node, Some(&alice), "delegation-tokens --describe");
     assert!(described.contains("\nTotal number of tokens : 1\nTOKENID "), "{described}");
     assert!(described.contains(hmac));
     let renew = format!("delegation-tokens --renew --hmac {hmac} --renew-time-period -1");
-    assert!(said_to(node, Some(&alice), &renew).contains("Completed renew operation."));
+    assert!(stdout_as(node, Some(&alice), &renew).contains("Completed renew operation."));
     let end = format!("delegation-tokens --expire --hmac {hmac} --expiry-time-period -1");
-    said_to(node, Some(&alice), &end);
+    stdout_as(node, Some(&alice), &end);
     let words = ["delegation-tokens", "--renew", "--hmac", hmac, "--renew-time-period", "-1"];
-    let (_, error, code) = told(node, Some(&alice), &words, "");
+    let (_, error, code) = tool_output(node, Some(&alice), &words, "");
     assert!(code == 1 && error.contains("DelegationTokenNotFoundException"), "{error}");
 }

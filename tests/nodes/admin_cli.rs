@@ -22,9 +22,9 @@ fn tool(name: &str, args: &[&str]) -> Command {
 
 fn text(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
-    // A node that is still starting has its port, and answers when it can serve.
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.lines().all(|line| line.starts_with("waiting for ")), "{output:?}");
+    // A node that is still starting has its port, and responds when it can serve.
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(text.lines().all(|line| line.starts_with("waiting for ")), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -91,7 +91,7 @@ fn life_of_a_topic(node: &Node) {
     assert_eq!(text_of("--delete --topic t.1 --if-exists"), "");
 }
 
-fn quorum_as_told_by(connection: [&str; 2], node: &Node, observers: usize) {
+fn check_quorum_via(connection: [&str; 2], node: &Node, observers: usize) {
     let quorum = |args: &[&str]| run("kafka-metadata-quorum.sh", &[&connection[..], args].concat());
     let status = quorum(&["describe", "--status"]);
     let labels: Vec<&str> = status.lines().map(|l| &l[..24]).map(str::trim_end).collect();
@@ -145,8 +145,8 @@ fn one_node_tells_of_itself_by_both_listeners() {
     node.await_listening();
     let (servers, controllers) = (node.address(), node.controller_address());
     life_of_a_topic(&node);
-    quorum_as_told_by(["--bootstrap-server", &servers], &node, 0);
-    quorum_as_told_by(["--bootstrap-controller", &controllers], &node, 0);
+    check_quorum_via(["--bootstrap-server", &servers], &node, 0);
+    check_quorum_via(["--bootstrap-controller", &controllers], &node, 0);
 
     let endpoints = |args: &[&str]| run("kafka-cluster.sh", args);
     let brokers = endpoints(&["list-endpoints", "--bootstrap-server", &servers]);
@@ -172,8 +172,8 @@ fn a_broker_forwards_to_a_controller_of_its_own_process() {
     let cluster = Cluster::with(&[Roles::Controller, Roles::Broker], "");
     let (controller, broker) = (&cluster.nodes[0], &cluster.nodes[1]);
     let (servers, controllers) = (broker.address(), controller.controller_address());
-    quorum_as_told_by(["--bootstrap-server", &servers], controller, 1);
-    quorum_as_told_by(["--bootstrap-controller", &controllers], controller, 1);
+    check_quorum_via(["--bootstrap-server", &servers], controller, 1);
+    check_quorum_via(["--bootstrap-controller", &controllers], controller, 1);
     let created = topics(broker, "--create --topic t --partitions 1");
     assert_eq!(text(created), "Created topic t.\n");
 }
@@ -227,12 +227,12 @@ fn a_controller_is_added_and_removed() {
     // It is gone for good.
     cluster.nodes[1].kill();
     let forget = |id| ["unregister-controller", by[0][0], by[0][1], "--id", id];
-    let refusal = refused("kafka-cluster.sh", &forget("1"));
-    assert!(refusal.contains("is a quorum voter: remove it first"), "{refusal}");
-    let told = run("kafka-cluster.sh", &forget("2"));
-    assert_eq!(told, "Controller 2 is no longer registered.\n");
-    let refusal = refused("kafka-cluster.sh", &forget("2"));
-    assert!(refusal.contains("Controller ID 2 is not currently registered"), "{refusal}");
+    let rejection = refused("kafka-cluster.sh", &forget("1"));
+    assert!(rejection.contains("is a quorum voter: remove it first"), "{rejection}");
+    let output = run("kafka-cluster.sh", &forget("2"));
+    assert_eq!(output, "Controller 2 is no longer registered.\n");
+    let rejection = refused("kafka-cluster.sh", &forget("2"));
+    assert!(rejection.contains("Controller ID 2 is not currently registered"), "{rejection}");
 }
 
 /// A dynamic quorum of three controllers, and the broker 4.
@@ -280,11 +280,12 @@ fn a_voter_that_has_just_died_does_not_count_for_a_removal_or_a_stop() {
     let [id, directory, _] = &followers[0];
     cluster.node_mut(followers[1][0].parse().unwrap()).kill();
 
-    let asked = crate::healing::vltava(&format!("safe-to-stop {id} --bootstrap-server {servers}"));
-    assert!(asked.is_err(), "{asked:?}");
+    let requested =
+        crate::healing::vltava(&format!("safe-to-stop {id} --bootstrap-server {servers}"));
+    assert!(requested.is_err(), "{requested:?}");
     let remove = ["remove-controller", "-i", id, "-d", directory];
-    let told = refused("kafka-metadata-quorum.sh", &[&by[..], &remove].concat());
-    assert!(told.contains("the quorum would have no majority"), "{told}");
+    let output = refused("kafka-metadata-quorum.sh", &[&by[..], &remove].concat());
+    assert!(output.contains("the quorum would have no majority"), "{output}");
 
     assert_eq!(with_status(&cluster, "Follower").len(), 2);
     cluster.nodes[3].create("the-quorum-still-commits", 1);
@@ -299,15 +300,15 @@ fn every_controller_leads_to_the_active_one() {
     eventually("all followers call", || {
         members(["--bootstrap-controller", &first]).iter().all(|m| m[1] != unknown)
     });
-    let told: Vec<Vec<[String; 3]>> = nodes
+    let output: Vec<Vec<[String; 3]>> = nodes
         .iter()
         .map(|n| members(["--bootstrap-controller", &n.controller_address()]))
         .collect();
     assert_eq!(
-        told[0].iter().map(|m| &*m[2]).collect::<Vec<_>>(),
+        output[0].iter().map(|m| &*m[2]).collect::<Vec<_>>(),
         ["Leader", "Follower", "Follower"]
     );
-    assert_eq!(told, vec![told[0].clone(); 3]);
+    assert_eq!(output, vec![output[0].clone(); 3]);
     for node in &nodes {
         let at = ["unregister", "--bootstrap-controller", &node.controller_address(), "--id", "9"];
         let gone = refused("kafka-cluster.sh", &at);
@@ -330,8 +331,8 @@ fn mistakes_are_named() {
         ),
         (&["remove-controller", "-i", "1", "-d", "x"][..], "Failed to parse"),
     ] {
-        let said = quorum(&[&at[..], args].concat());
-        assert!(said.contains(text), "{args:?}: {said}");
+        let output = quorum(&[&at[..], args].concat());
+        assert!(output.contains(text), "{args:?}: {output}");
     }
     let neither = quorum(&["describe", "--status"]);
     assert!(neither.contains("--bootstrap-server"), "{neither}");
@@ -398,8 +399,8 @@ fn a_controller_that_listens_everywhere_is_added_by_its_host_name() {
 
         let by = ["--bootstrap-controller", &address, "--command-config", &file];
         let args = [&by[..], &["add-controller", "--dry-run"]].concat();
-        let said = run("kafka-metadata-quorum.sh", &args);
-        assert!(said.ends_with(&format!("CONTROLLER://{}:9093\n", host_name())), "{said}");
+        let output = run("kafka-metadata-quorum.sh", &args);
+        assert!(output.ends_with(&format!("CONTROLLER://{}:9093\n", host_name())), "{output}");
     }
 }
 
@@ -440,7 +441,7 @@ fn a_change_whose_response_is_lost_is_not_called_a_failure() {
         let target = node.address();
         thread::spawn(move || [Some(key), None].map(|lost| forward(&listener, &target, lost)));
 
-        let said = refused("kafka-topics.sh", &line.split(' ').collect::<Vec<_>>());
-        assert!(said.contains("The outcome is unknown"), "{action}: {said}");
+        let output = refused("kafka-topics.sh", &line.split(' ').collect::<Vec<_>>());
+        assert!(output.contains("The outcome is unknown"), "{action}: {output}");
     }
 }

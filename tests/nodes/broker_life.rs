@@ -15,8 +15,8 @@ use crate::harness::{
 /// Followers know soon after a restart what is committed.
 const SOON: &str = "replica.high.watermark.checkpoint.interval.ms=200\n";
 
-/// The brokers that clients of `node` are told of, and the leaders of topic `t`; nothing while it
-/// cannot be asked.
+/// The brokers that `node` advertises to clients, and the leaders of topic `t`; nothing while it
+/// is unreachable.
 fn seen(node: &Node) -> (Vec<i32>, Vec<i32>) {
     let Some(metadata) = node.metadata() else { return Default::default() };
     let mut brokers: Vec<i32> = metadata.brokers.iter().map(|b| b.node_id).collect();
@@ -127,12 +127,12 @@ fn a_broker_that_joined_apache_kafka_goes_on_under_our_controllers() {
     // As Apache Kafka's broker left it.
     let node = cluster.node_mut(3);
     node.stop();
-    let folder = node.data.join("__cluster_metadata-0");
-    fs::create_dir_all(&folder).unwrap();
-    fs::write(folder.join("quorum-state"), KAFKAS_VOTE).unwrap();
+    let partition_dir = node.data.join("__cluster_metadata-0");
+    fs::create_dir_all(&partition_dir).unwrap();
+    fs::write(partition_dir.join("quorum-state"), KAFKAS_VOTE).unwrap();
     node.restart();
     await_brokers(&cluster, &[2, 3]);
-    let aside = || fs::read(folder.join("quorum-state.kafka")).ok();
+    let aside = || fs::read(partition_dir.join("quorum-state.kafka")).ok();
     eventually("it is put aside", || aside().as_deref() == Some(KAFKAS_VOTE.as_bytes()));
 
     // The controller is lost for a moment, as any may be.

@@ -27,7 +27,7 @@ use vltava_app::{
 };
 
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, eventually, ports::free_port, requests,
+    CLUSTER_ID, Cluster, Node, Raw, Roles, WAIT_TIMEOUT, eventually, ports::free_port, requests,
 };
 
 /// Creates a topic through one broker, trying again as applications do; how long it took. Clients send
@@ -36,14 +36,14 @@ fn create(broker: &Node, name: &str) -> Duration {
     let request = CreateTopicsRequest { timeout_ms: 5_000, ..requests::create(name, 3, 1) };
     let (start, mut broken) = (Instant::now(), false);
     loop {
-        let made = broker.try_ask(&request, 7).map(|r| r.topics[0].error_code);
+        let made = broker.try_call(&request, 7).map(|r| r.topics[0].error_code);
         match made {
             Some(ErrorCode::None) => return start.elapsed(),
-            // Created by a request whose answer was lost with its connection.
+            // Created by a request whose response was lost with its connection.
             Some(ErrorCode::TopicAlreadyExists) if broken => return start.elapsed(),
             _ => {
                 broken |= made.is_none();
-                assert!(start.elapsed() < PATIENCE, "{name}: {made:?}");
+                assert!(start.elapsed() < WAIT_TIMEOUT, "{name}: {made:?}");
             }
         }
         sleep(Duration::from_millis(10));
@@ -114,17 +114,17 @@ async fn describe_cluster_waits_for_a_leader_only_for_the_java_client() {
     eventually("the controller listens", || TcpStream::connect(alone.controller_address()).is_ok());
 
     let leader_for = async |software: &str| {
-        let mut client = Raw::dial(alone.controller, PATIENCE).await.unwrap();
+        let mut client = Raw::dial(alone.controller, WAIT_TIMEOUT).await.unwrap();
         let versions = ApiVersionsRequest {
             client_software_name: software.to_owned(),
             client_software_version: "1".to_owned(),
             ..Default::default()
         };
-        client.ask(&versions, 3).await;
+        client.call(&versions, 3).await;
 
         let began = Instant::now();
         let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-        let response = client.ask(&request, 1).await;
+        let response = client.call(&request, 1).await;
         assert_eq!(response.brokers.len(), 3);
         (response.controller_id, began.elapsed() >= WAIT)
     };
@@ -138,7 +138,7 @@ async fn describe_cluster_waits_for_a_leader_only_for_the_java_client() {
         if let (leader, false) = leader_for("apache-kafka-java").await {
             break leader;
         }
-        assert!(began.elapsed() < PATIENCE, "every request waits until its timeout");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "every request waits until its timeout");
     };
     assert!((1..=3).contains(&leader), "{leader}");
 }
@@ -168,7 +168,7 @@ fn a_dynamic_quorum_grows_from_one_formatted_node() {
     assert_eq!(cluster.active(), 0);
     // The leader says so at each change; the last is the third voter's.
     eventually("all are voters", || {
-        let changes = cluster.nodes[0].said("The members of the quorum changed");
+        let changes = cluster.nodes[0].log_lines("The members of the quorum changed");
         changes.last().is_some_and(|l| {
             l.contains("learners:[]") && ["1:", "2:", "3:"].iter().all(|id| l.contains(id))
         })
@@ -210,7 +210,7 @@ fn a_node_without_a_majority_names_who_does_not_answer() {
     let both = [a, b].map(|n| &cluster.nodes[n]);
     let both = both.map(|n| format!("{} ({}", n.id, n.controller_address()));
     eventually("both are named", || {
-        let lines = cluster.nodes[active].said("these voters do not respond");
+        let lines = cluster.nodes[active].log_lines("these voters do not respond");
         lines.iter().any(|line| both.iter().all(|node| line.contains(node)))
     });
     cluster.nodes[a].start();
@@ -297,12 +297,12 @@ fn a_broker_at_apache_kafkas_controllers_says_so_once() {
     assert!(log.lines().count() < 30, "{log}");
 }
 
-/// What `kafka-features.sh upgrade --release-version 4.4` sends, and what it is told.
+/// What `kafka-features.sh upgrade --release-version 4.4` sends, and the response.
 #[test]
 fn a_release_is_upgraded() {
     let cluster = Cluster::with(&[Roles::Both], "");
     let broker = &cluster.nodes[0];
-    let versions = broker.ask(&ApiVersionsRequest::default(), 0).api_keys;
+    let versions = broker.call(&ApiVersionsRequest::default(), 0).api_keys;
     let key = ApiKey::UpdateFeatures.code();
     let version = versions.iter().find(|k| k.api_key == key).unwrap().max_version;
     assert_eq!(version, 2);
@@ -322,7 +322,7 @@ fn a_release_is_upgraded() {
         ..Default::default()
     });
     let request = UpdateFeaturesRequest { feature_updates: updates.to_vec(), ..Default::default() };
-    let reply = broker.ask(&request, version);
+    let reply = broker.call(&request, version);
     assert_eq!(reply.error_code, ErrorCode::None, "{reply:?}");
 
     let me = ApiVersionsRequest {
@@ -330,7 +330,7 @@ fn a_release_is_upgraded() {
         client_software_version: "1".to_owned(),
         ..Default::default()
     };
-    let features = broker.ask(&me, 3).finalized_features;
+    let features = broker.call(&me, 3).finalized_features;
     let kraft = features.iter().find(|f| f.name == "kraft.version");
     assert_eq!(kraft.map(|f| f.max_version_level), Some(1), "{features:?}");
 
@@ -339,13 +339,13 @@ fn a_release_is_upgraded() {
     let topic = QuorumTopicRequest { topic_name: "__cluster_metadata".to_owned(), partitions };
     let describe = DescribeQuorumRequest { topics: vec![topic] };
     eventually("the only voter is not removed", || {
-        let quorum = broker.ask(&describe, 2);
+        let quorum = broker.call(&describe, 2);
         let voter = &quorum.topics[0].partitions[0].current_voters[0];
         let remove = RemoveRaftVoterRequest {
             cluster_id: None,
             voter_id: voter.replica_id,
             voter_directory_id: voter.replica_directory_id,
         };
-        broker.ask(&remove, 0).error_code == ErrorCode::VoterNotFound
+        broker.call(&remove, 0).error_code == ErrorCode::VoterNotFound
     });
 }

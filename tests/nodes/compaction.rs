@@ -14,7 +14,7 @@ use rdkafka::{
 };
 use vltava_app::base::ErrorCode;
 
-use crate::harness::{Node, PATIENCE, read, requests};
+use crate::harness::{Node, WAIT_TIMEOUT, read, requests};
 
 const TOPIC: &str = "t";
 const KEYS: usize = 50;
@@ -36,8 +36,8 @@ impl Node {
 
     /// Bytes of batches in the topic's only partition.
     fn bytes(&self) -> u64 {
-        let folder = fs::read_dir(self.data.join(format!("{TOPIC}-0"))).unwrap();
-        let logs = folder.map(Result::unwrap).filter(|e| {
+        let partition_dir = fs::read_dir(self.data.join(format!("{TOPIC}-0"))).unwrap();
+        let logs = partition_dir.map(Result::unwrap).filter(|e| {
             let name = e.file_name().into_string().unwrap();
             name.ends_with(".log")
         });
@@ -52,7 +52,7 @@ impl Node {
             if fits(bytes) {
                 return bytes;
             }
-            assert!(start.elapsed() < PATIENCE, "{what}: still {bytes} bytes");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{what}: still {bytes} bytes");
             sleep(Duration::from_millis(20));
         }
     }
@@ -87,7 +87,7 @@ fn produce(node: &Node) {
         }
         producer.poll(Duration::ZERO);
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// What each key says, and how many records there are; deleted keys say nothing.

@@ -14,7 +14,7 @@ use rdkafka::{
 
 use crate::harness::Node;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Members are heard of often, so that a rebalance takes no seconds.
 const QUICK: &str = "group.consumer.min.heartbeat.interval.ms=200\n\
@@ -30,7 +30,7 @@ impl Node {
             let record = BaseRecord::to(topic).key(&value).payload(&value);
             producer.send(record).map_err(|(e, _)| e).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
     }
 
     fn member(&self, protocol: &str, topics: &[&str]) -> BaseConsumer {
@@ -74,7 +74,7 @@ fn poll_until(
         if done(seen, &shares) {
             return;
         }
-        assert!(start.elapsed() < PATIENCE, "{what}: {} read, shares {shares:?}", seen.len());
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{what}: {} read, shares {shares:?}", seen.len());
     }
 }
 

@@ -90,9 +90,9 @@ fn a_node_comes_up_by_the_variables_of_three_images() {
         variables.push((id.to_owned(), "other".to_owned()));
         let refused = container(&variables, &[]).output().unwrap();
         assert_eq!(refused.status.code(), Some(1));
-        let said = String::from_utf8(refused.stderr).unwrap();
+        let output = String::from_utf8(refused.stderr).unwrap();
         let cause = format!("contains data of cluster id-of-{name}");
-        assert!(said.lines().count() == 1 && said.contains(&cause), "{said}");
+        assert!(output.lines().count() == 1 && output.contains(&cause), "{output}");
         assert_eq!(fs::read_to_string(&meta).unwrap(), before);
     }
 }

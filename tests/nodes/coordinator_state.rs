@@ -26,7 +26,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, Node, PATIENCE, Roles, eventually, requests};
+use crate::harness::{Cluster, Node, Roles, WAIT_TIMEOUT, eventually, requests};
 
 fn consumer(node: &Node) -> BaseConsumer {
     node.client().set("group.id", "g").set("enable.auto.commit", "false").create().unwrap()
@@ -39,7 +39,7 @@ fn at(topic: &str, offset: i64) -> TopicPartitionList {
 }
 
 fn committed(node: &Node, topic: &str) -> Offset {
-    consumer(node).committed_offsets(at(topic, 0), PATIENCE).unwrap().elements()[0].offset()
+    consumer(node).committed_offsets(at(topic, 0), WAIT_TIMEOUT).unwrap().elements()[0].offset()
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn offsets_do_not_apply_to_a_topic_that_was_created_again_while_their_coordinato
         timeout_ms: 30_000,
         ..Default::default()
     };
-    assert_eq!(node.ask(&delete, 5).responses[0].error_code, ErrorCode::None);
+    assert_eq!(node.call(&delete, 5).responses[0].error_code, ErrorCode::None);
     node.make(&requests::place("again", &[&[1]]));
 
     cluster.node_mut(2).restart();
@@ -81,8 +81,8 @@ fn form_a_large_group(node: &Node) -> ErrorCode {
     };
     let mut joined = None;
     eventually("the member joins", || {
-        node.ask(&requests::find(0, "large"), 4);
-        joined = Some(node.ask(&join, 3)).filter(|r| r.error_code == ErrorCode::None);
+        node.call(&requests::find(0, "large"), 4);
+        joined = Some(node.call(&join, 3)).filter(|r| r.error_code == ErrorCode::None);
         joined.is_some()
     });
 
@@ -93,7 +93,7 @@ fn form_a_large_group(node: &Node) -> ErrorCode {
         member_id: joined.member_id,
         ..Default::default()
     };
-    node.ask(&sync, 3).error_code
+    node.call(&sync, 3).error_code
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn a_client_id_and_commit_metadata_in_latin_1_are_served() {
     let response: OffsetCommitResponse = decode_response(&Bytes::from(frame), 7).unwrap().1;
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None);
 
-    let found = consumer(&node).committed_offsets(at("t", 0), PATIENCE).unwrap();
+    let found = consumer(&node).committed_offsets(at("t", 0), WAIT_TIMEOUT).unwrap();
     assert_eq!(found.elements()[0].offset(), Offset::Offset(7));
     assert_eq!(found.elements()[0].metadata(), "M\u{fffd}ller");
 }

@@ -6,7 +6,9 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, ports::free_port, requests},
+    harness::{
+        CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, ports::free_port, requests,
+    },
     healing::{assert_fails, tool, vltava},
     tiered::{Bucket, now_ms},
 };
@@ -32,7 +34,7 @@ fn write(node: &Node, topic: &str, batch: &Batch, id: Option<&str>, acks: i16) {
     let mut request = requests::produce(topic, batch, id);
     request.acks = acks;
     eventually("the batch is written", || {
-        node.ask(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+        node.call(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
     });
 }
 
@@ -55,10 +57,10 @@ fn a_hanging_transaction_is_named_and_a_legal_one_is_not() {
         let mut config = cluster.client();
         config.set("transactional.id", id).set("transaction.timeout.ms", "900000");
         let producer: BaseProducer = config.create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(WAIT_TIMEOUT).unwrap();
         producer.begin_transaction().unwrap();
         producer.send(BaseRecord::<(), _>::to("legal").payload("open")).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
         producer
     });
     await_well(cluster.node(2));
@@ -246,8 +248,8 @@ fn without_a_quorum_a_dead_broker_is_not_taken_for_a_lost_disk() {
     node.restart();
     let (unclean, all_saved) = ("--election-type unclean", "no record waits for its upload.");
     eventually("the lost disk is named", || {
-        let said = tool(cluster.node(2), "doctor");
-        said.is_err_and(|text| text.contains(unclean) && text.contains(all_saved))
+        let output = tool(cluster.node(2), "doctor");
+        output.is_err_and(|text| text.contains(unclean) && text.contains(all_saved))
     });
 
     cluster.node_mut(1).kill();
@@ -269,7 +271,7 @@ fn without_a_quorum_a_dead_broker_is_not_taken_for_a_lost_disk() {
 
 #[test]
 fn a_member_of_the_isr_that_does_not_fetch_is_named() {
-    // Its fetcher has asked for nothing less than a gigabyte, and waits.
+    // Its fetcher has requested at least a gigabyte, and waits.
     let settings = "replica.fetch.min.bytes=1000000000\nreplica.fetch.wait.max.ms=25000\n";
     let cluster = Cluster::of(2, settings);
     let node = cluster.node(1);

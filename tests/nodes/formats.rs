@@ -40,7 +40,7 @@ use vltava_app::{
 };
 
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, read},
+    harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, read},
     streams::join_streams_group,
 };
 
@@ -79,11 +79,11 @@ fn archive(format: u32) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/format-{format}.tar.gz"))
 }
 
-fn tar(words: &[&str], archive: &Path, folder: &Path) {
+fn tar(words: &[&str], archive: &Path, subdir: &Path) {
     let mut command = Command::new("tar");
-    command.args(words).arg("-f").arg(archive).arg("-C").arg(folder);
+    command.args(words).arg("-f").arg(archive).arg("-C").arg(subdir);
     if words.contains(&"-c") {
-        command.args(["data", "bucket"].iter().filter(|name| folder.join(name).exists()));
+        command.args(["data", "bucket"].iter().filter(|name| subdir.join(name).exists()));
     }
     assert!(command.status().unwrap().success(), "{}", archive.display());
 }
@@ -124,7 +124,7 @@ fn send(producer: &BaseProducer, topic: &str, values: &[String]) {
     for value in values {
         producer.send(BaseRecord::to(topic).key("k").payload(value)).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// Writes something of every kind.
@@ -142,13 +142,13 @@ fn fill(node: &Node) {
     send(&producer, "plain", &records(0, 500));
     send(&producer, "kept", &records(0, 10));
     let producer: BaseProducer = node.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     for (from, commits) in [(500, true), (600, false), (700, true)] {
         producer.begin_transaction().unwrap();
         send(&producer, "plain", &records(from, from + 10));
         match commits {
-            true => producer.commit_transaction(PATIENCE).unwrap(),
-            false => producer.abort_transaction(PATIENCE).unwrap(),
+            true => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
+            false => producer.abort_transaction(WAIT_TIMEOUT).unwrap(),
         }
     }
     let group: BaseConsumer = node.client().set("group.id", "g").create().unwrap();
@@ -168,9 +168,9 @@ pub(crate) fn check(node: &Node) {
     let kept = read(node.client(), "kept", 1, 1);
     assert_eq!(kept.last().unwrap().payload().unwrap(), records(9, 10)[0].as_bytes());
     let group: BaseConsumer = node.client().set("group.id", "g").create().unwrap();
-    let mut asked = TopicPartitionList::new();
-    asked.add_partition("plain", 0);
-    let offsets = group.committed_offsets(asked, PATIENCE).unwrap();
+    let mut requested = TopicPartitionList::new();
+    requested.add_partition("plain", 0);
+    let offsets = group.committed_offsets(requested, WAIT_TIMEOUT).unwrap();
     assert_eq!(offsets.elements()[0].offset(), Offset::Offset(123));
     let resource = DescribeConfigsResource {
         resource_type: 2,
@@ -178,11 +178,11 @@ pub(crate) fn check(node: &Node) {
         configuration_keys: Some(vec!["retention.ms".to_owned()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let configs = node.ask(&request, 4).results.remove(0).configs;
+    let configs = node.call(&request, 4).results.remove(0).configs;
     assert_eq!(configs[0].value.as_deref(), Some("-1"));
     // Whoever wrote in a transaction goes on in one.
     let producer: BaseProducer = node.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
 }
 
 /// `kafka-features.sh upgrade --release-version 4.4`, while a client writes.
@@ -203,8 +203,8 @@ fn upgrade(node: &Node) {
     let producer: BaseProducer = node.client().set("acks", "all").create().unwrap();
     std::thread::scope(|scope| {
         let writes = scope.spawn(|| send(&producer, "busy", &records(0, 1000)));
-        let answer = node.ask(&request, 1);
-        assert_eq!(answer.error_code, ErrorCode::None, "{answer:?}");
+        let response = node.call(&request, 1);
+        assert_eq!(response.error_code, ErrorCode::None, "{response:?}");
         writes.join().unwrap();
     });
     assert_eq!(read(node.client(), "busy", 1, 1000).len(), 1000);
@@ -261,7 +261,7 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
         let ops = vec![QuotaOp { key, value, remove: false }];
         let entries = vec![QuotaAlteration { entity, ops }];
         let quota = AlterClientQuotasRequest { entries, validate_only: false };
-        assert_eq!(node.ask(&quota, 1).entries[0].error_code, ErrorCode::None);
+        assert_eq!(node.call(&quota, 1).entries[0].error_code, ErrorCode::None);
         if format == 1 {
             node.await_log("Metadata format level rose from 1 to 2 because of the first quota");
         }
@@ -285,7 +285,7 @@ fn a_new_disk_that_was_formatted_first_starts_when_listed_last() {
     node.configure(&new_first);
     let words = ["storage", "format", "-g", "-t", CLUSTER_ID, "-c", &node.config()];
     assert!(Command::new(env!("CARGO_BIN_EXE_vltava")).args(words).status().unwrap().success());
-    assert!(node.refusal().contains("list a new disk last"));
+    assert!(node.rejection().contains("list a new disk last"));
     node.configure(&new_last);
     node.start();
     node.await_listening();
@@ -330,13 +330,13 @@ fn write() {
         node.alter((4, ""), &[("vltava.remote.storage.backup.age.ms", Some("500"))]);
         node.create("open", 1);
         let producer: BaseProducer = node.client().set("transactional.id", "y").create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(WAIT_TIMEOUT).unwrap();
         producer.begin_transaction().unwrap();
         send(&producer, "open", &records(0, 10));
         tool(node, "topics --delete --topic open");
         tool(node, "undelete open --as renamed");
         tool(node, "topics --delete --topic renamed");
-        producer.commit_transaction(PATIENCE).unwrap();
+        producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     }
     std::thread::sleep(Duration::from_secs(3));
     node.stop();

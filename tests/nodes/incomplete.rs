@@ -73,13 +73,13 @@ fn run_line(line: &str) -> Ran {
 /// A page of the web console.
 fn view(node: &Node, path: &str) -> String {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let answer = runtime.block_on(async {
+    let response = runtime.block_on(async {
         let page = Page::new(node.address(), |_| Vec::new());
-        Box::pin(page.answer(&Viewer::unrestricted(), path, "")).await
+        Box::pin(page.respond(&Viewer::unrestricted(), path, "")).await
     });
 
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer.body
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response.body
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn a_list_causes_no_denial_on_a_healthy_cluster() {
     let count_denials = |marker: &str| {
         run(&node, &format!("transactions describe-producers --topic {marker} --partition 0"));
         node.await_log(marker);
-        node.said("is Denied").iter().filter(|line| line.contains("LITERAL:__")).count()
+        node.log_lines("is Denied").iter().filter(|line| line.contains("LITERAL:__")).count()
     };
     let before = count_denials("first-marker");
     for line in ["groups --list", "transactions list", "topics --list"] {
@@ -245,7 +245,7 @@ fn an_undelete_warns_if_its_scrub_times_out() {
     let batch = requests::produce("large", &Batch::of(1, 500_000, -1), None);
     for _ in 0..8 {
         eventually("it is written", || {
-            node.ask(&batch, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+            node.call(&batch, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
         });
     }
 
@@ -257,7 +257,7 @@ fn an_undelete_warns_if_its_scrub_times_out() {
         bytes_per_second: 1024,
         ..ScrubRequest::default()
     };
-    assert_eq!(node.ask(&slow, 0).error_code, ErrorCode::None);
+    assert_eq!(node.call(&slow, 0).error_code, ErrorCode::None);
 
     // The same timeout limits the wait for the topic's leader.
     eventually("only the scrub times out", || {

@@ -18,7 +18,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Node, PATIENCE, Raw, requests};
+use crate::harness::{Node, Raw, WAIT_TIMEOUT, requests};
 
 const PEAK_BYTES_MAX: u64 = 1 << 30;
 const SAMPLE: usize = 4;
@@ -81,7 +81,7 @@ impl Visitor for Cases {
 /// The size of the response; `None` if the connection is closed.
 fn exchange(node: &Node, frame: &[u8]) -> Result<Option<u64>, String> {
     let mut stream = TcpStream::connect(node.address()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let mut length = [0; 4];
     match stream.write_all(frame).and_then(|()| stream.read_exact(&mut length)) {
         Ok(()) => {

@@ -1,5 +1,5 @@
-//! Real nodes at their limits: out of descriptors, with connections limited while they run, with clients
-//! that ask for what cannot be, again and again.
+//! Real nodes at their limits: out of descriptors, with connections limited while they run, with
+//! clients that keep sending impossible requests.
 
 use std::{
     net::SocketAddr,
@@ -27,7 +27,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Node, PATIENCE, Raw, eventually, read, requests};
+use crate::harness::{Node, Raw, WAIT_TIMEOUT, eventually, read, requests};
 
 /// Sets `name` for broker 1, or for all (""). `None` deletes it.
 async fn alter(
@@ -37,7 +37,7 @@ async fn alter(
     value: Option<&str>,
 ) -> (ErrorCode, String) {
     let request = requests::alter((requests::BROKER, broker), &[(name, value)]);
-    let done = raw.ask(&request, 1).await.responses.remove(0);
+    let done = raw.call(&request, 1).await.responses.remove(0);
     (done.error_code, done.error_message.unwrap_or_default())
 }
 
@@ -48,7 +48,7 @@ async fn connect(host: &str, port: u16) -> TcpStream {
     socket.connect(SocketAddr::from(([127, 0, 0, 1], port))).await.unwrap()
 }
 
-/// Whether the server answers on this connection; it may have closed it.
+/// Whether the server responds on this connection; it may have closed it.
 async fn is_served(stream: &mut TcpStream) -> bool {
     let request = ApiVersionsRequest::default();
     for chunk in encode_request(1, Some("test"), &request, 0).unwrap() {
@@ -72,7 +72,7 @@ fn produce(producer: &BaseProducer, topic: &str, count: i32) {
         let record = BaseRecord::<(), str>::to(topic).partition(partition).payload("x");
         producer.send(record).map_err(|(e, _)| e).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// Reads one record of each partition.
@@ -83,7 +83,7 @@ fn consume(node: &Node, topic: &str, count: i32) {
     consumer.subscribe(&[topic]).unwrap();
     let (mut seen, start) = (0, Instant::now());
     while seen < count {
-        assert!(start.elapsed() < PATIENCE, "{seen} of {count} records came");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{seen} of {count} records came");
         if let Some(Ok(_)) = consumer.poll(Duration::from_millis(100)) {
             seen += 1;
         }
@@ -109,7 +109,7 @@ fn clients_that_leak_connections_take_nothing_from_logs_and_others() {
     }
     // New clients get in, and new logs can be made: each partition needs files of its own.
     let after = requests::create("after", 60, 1);
-    eventually("a new client gets in", || node.try_ask(&after, 7).is_some());
+    eventually("a new client gets in", || node.try_call(&after, 7).is_some());
     let new: BaseProducer = client(&node).create().unwrap();
     produce(&new, "after", 60);
     consume(&node, "after", 60);
@@ -120,10 +120,10 @@ fn clients_that_leak_connections_take_nothing_from_logs_and_others() {
     produce(&old, "before", 1);
     produce(&new, "after", 60);
     assert!(node.is_running());
-    let said = node.said("file descriptors are in use");
-    assert_eq!(said.len(), 1, "{said:?}");
-    assert!(said[0].contains(&format!("of {FILES} file descriptors")), "{said:?}");
-    assert_eq!(node.said("ERROR"), Vec::<String>::new());
+    let output = node.log_lines("file descriptors are in use");
+    assert_eq!(output.len(), 1, "{output:?}");
+    assert!(output[0].contains(&format!("of {FILES} file descriptors")), "{output:?}");
+    assert_eq!(node.log_lines("ERROR"), Vec::<String>::new());
     drop(leaked);
     consume(&node, "before", 2);
     node.stop();
@@ -150,7 +150,7 @@ async fn limits_of_connections_change_while_the_node_runs() {
             }
             held.push(next);
             if held.len() > 3 {
-                assert!(start.elapsed() < PATIENCE, "{name} has no effect");
+                assert!(start.elapsed() < WAIT_TIMEOUT, "{name} has no effect");
                 held.clear();
             }
         }
@@ -169,7 +169,7 @@ async fn limits_of_connections_change_while_the_node_runs() {
             node.stop();
             node.restart();
             raw = Raw::connect(&node).await;
-            raw.ask(&ApiVersionsRequest::default(), 0).await;
+            raw.call(&ApiVersionsRequest::default(), 0).await;
             let mut second = connect("127.0.0.3", node.port).await;
             assert!(is_served(&mut second).await);
             let mut third = connect("127.0.0.3", node.port).await;
@@ -186,27 +186,27 @@ async fn limits_of_connections_change_while_the_node_runs() {
 async fn a_client_that_is_set_up_for_sasl_is_told_at_once() {
     let node = Node::alone("");
     let mut raw = Raw::connect(&node).await;
-    let served = raw.ask(&ApiVersionsRequest::default(), 0).await.api_keys;
+    let served = raw.call(&ApiVersionsRequest::default(), 0).await.api_keys;
     for key in [ApiKey::SaslHandshake, ApiKey::SaslAuthenticate] {
         assert!(served.iter().any(|api| api.api_key == key.code()), "{key}");
     }
-    let answer = raw.ask(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, 1).await;
-    assert_eq!((answer.error_code, answer.mechanisms), (ErrorCode::IllegalSaslState, vec![]));
+    let response = raw.call(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, 1).await;
+    assert_eq!((response.error_code, response.mechanisms), (ErrorCode::IllegalSaslState, vec![]));
     // The connection serves as before.
-    raw.ask(&ApiVersionsRequest::default(), 0).await;
+    raw.call(&ApiVersionsRequest::default(), 0).await;
 }
 
-/// What librdkafka tells its application.
+/// What librdkafka reports to its application.
 #[derive(Clone, Default)]
-struct Heard(Arc<Mutex<Vec<String>>>);
+struct ClientLog(Arc<Mutex<Vec<String>>>);
 
-impl ClientContext for Heard {
+impl ClientContext for ClientLog {
     fn error(&self, _: KafkaError, reason: &str) {
         self.0.lock().unwrap().push(reason.to_owned());
     }
 }
 
-impl ConsumerContext for Heard {}
+impl ConsumerContext for ClientLog {}
 
 #[test]
 fn librdkafka_with_sasl_at_a_plain_port_says_what_is_wrong() {
@@ -214,12 +214,12 @@ fn librdkafka_with_sasl_at_a_plain_port_says_what_is_wrong() {
     let mut config = client(&node);
     config.set("group.id", "g").set("security.protocol", "sasl_plaintext");
     config.set("sasl.mechanism", "PLAIN").set("sasl.username", "a").set("sasl.password", "b");
-    let heard = Heard::default();
-    let consumer: BaseConsumer<Heard> = config.create_with_context(heard.clone()).unwrap();
+    let heard = ClientLog::default();
+    let consumer: BaseConsumer<ClientLog> = config.create_with_context(heard.clone()).unwrap();
     consumer.subscribe(&["t"]).unwrap();
     let start = Instant::now();
     while !heard.0.lock().unwrap().iter().any(|reason| reason.contains("SASL")) {
-        assert!(start.elapsed() < PATIENCE, "{:?}", heard.0.lock().unwrap());
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{:?}", heard.0.lock().unwrap());
         let _ = consumer.poll(Duration::from_millis(50));
     }
 }
@@ -233,13 +233,13 @@ async fn what_clients_ask_again_and_again_is_said_once() {
     for _ in 0..2000 {
         for (key_type, key) in [(0, "group"), (1, "transaction"), (2, "g:AQEBAQEBAQEBAQEBAQEBAQ:0")]
         {
-            let found = raw.ask(&requests::find(key_type, key), 6).await.coordinators.remove(0);
+            let found = raw.call(&requests::find(key_type, key), 6).await.coordinators.remove(0);
             assert_eq!(found.error_code, ErrorCode::CoordinatorNotAvailable);
         }
     }
     for topic in topics {
         let key = format!("{topic}.replication.factor is 3");
-        assert_eq!(node.said(&key).len(), 1, "{key}: {:?}", node.said("WARN"));
+        assert_eq!(node.log_lines(&key).len(), 1, "{key}: {:?}", node.log_lines("WARN"));
     }
     // A peer that speaks another protocol, as health checks do.
     for _ in 0..200 {
@@ -247,8 +247,8 @@ async fn what_clients_ask_again_and_again_is_said_once() {
         stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
         assert_eq!(stream.read(&mut [0; 1]).await.unwrap_or(0), 0);
     }
-    assert_eq!(node.said("appears to use HTTP").len(), 1);
-    assert!(node.said("").len() < 60, "{:#?}", node.said(""));
+    assert_eq!(node.log_lines("appears to use HTTP").len(), 1);
+    assert!(node.log_lines("").len() < 60, "{:#?}", node.log_lines(""));
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn the_partition_limit_rejects_topics_and_partitions_but_not_internal_topics() {
         (output.status.success(), text)
     };
     node.create("a", 8);
-    let refused = node.ask(&requests::create("b", 3, 1), 7).topics.remove(0);
+    let refused = node.call(&requests::create("b", 3, 1), 7).topics.remove(0);
     assert_eq!(refused.error_code, ErrorCode::PolicyViolation);
     let message = refused.error_message.unwrap();
     let cause = "the cluster has 8, and vltava.cluster.max.partitions is 10";
@@ -273,11 +273,11 @@ fn the_partition_limit_rejects_topics_and_partitions_but_not_internal_topics() {
     let mut both = requests::create("b", 2, 1);
     both.topics.extend(requests::create("c", 2, 1).topics);
     both.validate_only = true;
-    let codes: Vec<_> = node.ask(&both, 7).topics.iter().map(|t| t.error_code).collect();
+    let codes: Vec<_> = node.call(&both, 7).topics.iter().map(|t| t.error_code).collect();
     assert_eq!(codes, [ErrorCode::None, ErrorCode::PolicyViolation]);
 
     eventually("the offsets topic is created", || {
-        node.ask(&requests::find(0, "g"), 4).coordinators[0].error_code == ErrorCode::None
+        node.call(&requests::find(0, "g"), 4).coordinators[0].error_code == ErrorCode::None
     });
     node.create("b", 2);
     assert!(!topics("--create --topic c").0);

@@ -29,7 +29,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, read};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, read};
 
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 /// So long a login lasts.
@@ -81,12 +81,12 @@ fn clients_and_brokers_log_in_and_stay() {
     let node = cluster.node(1);
     let producer: BaseProducer =
         client(node, "wonder land").set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     for value in ["before", "after"] {
         producer.begin_transaction().unwrap();
         producer.send(BaseRecord::<(), _>::to("t").payload(value)).unwrap();
         // Markers and what must be in sync go from broker to broker.
-        producer.commit_transaction(PATIENCE).unwrap();
+        producer.commit_transaction(WAIT_TIMEOUT).unwrap();
         // Logins end meanwhile.
         sleep(LASTS);
     }
@@ -123,32 +123,34 @@ async fn nobody_else_gets_in() {
     assert!(dial("alice", "wonder land").await.is_ok());
     let page = || Page::new(safe(node), |_| Vec::new());
     let login = Login::plain("alice", "wonder land");
-    assert_eq!(page().answer(&Viewer::unrestricted(), "/", "").await.status, 502);
+    assert_eq!(page().respond(&Viewer::unrestricted(), "/", "").await.status, 502);
     assert_eq!(
-        page().coming_in(of(login)).answer(&Viewer::unrestricted(), "/", "").await.status,
+        page().coming_in(of(login)).respond(&Viewer::unrestricted(), "/", "").await.status,
         200
     );
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (user, password) in [("alice", "wonder"), ("carol", "wonder land")] {
         match dial(user, password).await {
-            Err(NetError::Login { why, .. }) => answers.push(why),
+            Err(NetError::Login { why, .. }) => responses.push(why),
             other => panic!("{other:?}"),
         }
     }
-    assert_eq!(answers[0], answers[1], "no name is confirmed");
-    assert!(node.said("Failed authentication with").iter().all(|line| !line.contains("wonder")));
+    assert_eq!(responses[0], responses[1], "no name is confirmed");
+    assert!(
+        node.log_lines("Failed authentication with").iter().all(|line| !line.contains("wonder"))
+    );
 
     let consumer: BaseConsumer = client(node, "wonder").set("group.id", "g").create().unwrap();
     assert!(consumer.fetch_metadata(None, Duration::from_secs(1)).is_err());
 
     let early = frame(&MetadataRequest::default(), 12);
-    assert!(said(node, &[&early]).is_empty(), "who has not logged in is told nothing");
+    assert!(raw_exchange(node, &[&early]).is_empty(), "who has not logged in is told nothing");
     let long = 600_000_i32.to_be_bytes();
-    assert!(said(node, &[&long, &[0; 70_000]]).is_empty(), "a long frame is not read");
+    assert!(raw_exchange(node, &[&long, &[0; 70_000]]).is_empty(), "a long frame is not read");
     let greeting = frame(&ApiVersionsRequest::default(), 0);
-    assert!(!said(node, &[&greeting]).is_empty(), "versions are told");
-    let twice = said(node, &[&greeting, &greeting]);
-    assert!(twice.len() <= said(node, &[&greeting]).len(), "once");
+    assert!(!raw_exchange(node, &[&greeting]).is_empty(), "versions are told");
+    let twice = raw_exchange(node, &[&greeting, &greeting]);
+    assert!(twice.len() <= raw_exchange(node, &[&greeting]).len(), "once");
 }
 
 /// Clients of before Kafka 1.0 send their proof without a header.
@@ -163,23 +165,24 @@ fn old_clients_log_in_their_way() {
         [&length[..], message.as_bytes()].concat()
     };
     let node = cluster.node(1);
-    let first = said(node, &[&chosen]);
+    let first = raw_exchange(node, &[&chosen]);
     let metadata = frame(&MetadataRequest::default(), 12);
-    let after = said(node, &[&chosen, &proof("wonder land"), &metadata]);
+    let after = raw_exchange(node, &[&chosen, &proof("wonder land"), &metadata]);
     let rest = after.strip_prefix(&first[..]).unwrap();
     assert!(rest.starts_with(&[0; 4]) && rest.len() > 100, "in, and served: {rest:?}");
-    assert_eq!(said(node, &[&chosen, &proof("x"), &metadata]), first, "closed in silence");
-    let twice = said(node, &[&chosen, &proof("wonder land"), &chosen, &proof("wonder land")]);
+    assert_eq!(raw_exchange(node, &[&chosen, &proof("x"), &metadata]), first, "closed in silence");
+    let twice =
+        raw_exchange(node, &[&chosen, &proof("wonder land"), &chosen, &proof("wonder land")]);
     assert_eq!(twice, [&first[..], &[0; 4]].concat().repeat(2), "once more as soon as they are in");
 
     let framed = frame(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, 1);
     for late in [&frame(&ApiVersionsRequest::default(), 0), &framed] {
-        let (mut stream, mut answers) = (TcpStream::connect(safe(node)).unwrap(), Vec::new());
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let (mut stream, mut responses) = (TcpStream::connect(safe(node)).unwrap(), Vec::new());
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         stream.write_all(&[&framed[..], late].concat()).unwrap();
-        stream.read_to_end(&mut answers).expect("the node closes the connection");
+        stream.read_to_end(&mut responses).expect("the node closes the connection");
         // After the length and the correlation id.
-        let code = answers.get(first.len() + 8..first.len() + 10);
+        let code = responses.get(first.len() + 8..first.len() + 10);
         assert_eq!(code, Some(&ErrorCode::IllegalSaslState.code().to_be_bytes()[..]));
     }
 }
@@ -193,16 +196,16 @@ fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {
     bytes.collect::<Vec<_>>().concat()
 }
 
-/// All that the node answers to these bytes, after which nothing comes.
-fn said(node: &Node, bytes: &[&[u8]]) -> Vec<u8> {
+/// The node's whole response to these bytes, after which nothing comes.
+fn raw_exchange(node: &Node, bytes: &[&[u8]]) -> Vec<u8> {
     let mut stream = TcpStream::connect(safe(node)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     for part in bytes {
         // It may be closed already.
         let _ = stream.write_all(part);
     }
     let _ = stream.shutdown(Shutdown::Write);
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    answer
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    response
 }

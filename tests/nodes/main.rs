@@ -3,7 +3,6 @@
 
 mod access_tools;
 mod admin_cli;
-mod answers;
 mod broker_life;
 mod cluster_quorum;
 mod compaction;
@@ -29,6 +28,7 @@ mod operator;
 mod page;
 mod produce_tool;
 mod replicas;
+mod responses;
 mod restarts;
 mod rights;
 mod share;

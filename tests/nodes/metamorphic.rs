@@ -25,7 +25,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT, eventually, read, requests};
 
 const PARTITIONS: i32 = 3;
 const STEPS: usize = 24;
@@ -138,7 +138,7 @@ impl Form {
 
     fn transactional(&self, cluster: &Cluster, id: &str) -> Client {
         let client: Client = self.configured(cluster).set("transactional.id", id).create().unwrap();
-        client.init_transactions(PATIENCE).unwrap();
+        client.init_transactions(WAIT_TIMEOUT).unwrap();
         client
     }
 
@@ -205,11 +205,11 @@ fn move_leaders(node: &Node, topic: &str) {
     });
     let topics = vec![ReassignableTopic { name: name.clone(), partitions: order.collect() }];
     let order = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
-    assert_eq!(node.ask(&order, 0).error_code, ErrorCode::None);
+    assert_eq!(node.call(&order, 0).error_code, ErrorCode::None);
     let all = TopicPartitions { topic: name, partitions: (0..PARTITIONS).collect() };
     let elect = ElectLeadersRequest { topic_partitions: Some(vec![all]), ..Default::default() };
     eventually("the leaders have moved", || {
-        node.ask(&elect, 2);
+        node.call(&elect, 2);
         partitions(node, topic).iter().zip(&replicas).all(|(p, ids)| p.leader_id == ids[0])
     });
 }
@@ -219,7 +219,7 @@ fn await_markers(cluster: &Cluster, id: &str) {
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
     let over = |node: &Node| {
         let state =
-            node.try_ask(&request, 0).map(|r| r.transaction_states[0].transaction_state.clone());
+            node.try_call(&request, 0).map(|r| r.transaction_states[0].transaction_state.clone());
         state.is_some_and(|s| ["Empty", "CompleteCommit", "CompleteAbort"].contains(&&*s))
     };
     eventually("the transaction is over", || cluster.brokers().any(over));
@@ -264,22 +264,22 @@ fn play(cluster: &mut Cluster, history: &[Step], form: &Form) -> Vec<String> {
                 transactional.begin_transaction().unwrap();
                 records.iter().for_each(|record| send(&transactional, &other, record));
                 let (at, of) = (positions(&topic, &[*position]), moved.group_metadata().unwrap());
-                transactional.send_offsets_to_transaction(&at, &of, PATIENCE).unwrap();
-                transactional.flush(PATIENCE).unwrap();
+                transactional.send_offsets_to_transaction(&at, &of, WAIT_TIMEOUT).unwrap();
+                transactional.flush(WAIT_TIMEOUT).unwrap();
                 if *commits {
-                    transactional.commit_transaction(PATIENCE).unwrap();
+                    transactional.commit_transaction(WAIT_TIMEOUT).unwrap();
                     committed += records.len();
                 } else {
-                    transactional.abort_transaction(PATIENCE).unwrap();
+                    transactional.abort_transaction(WAIT_TIMEOUT).unwrap();
                 }
             }
             Step::Commit { lag } => {
-                producers.iter().for_each(|p| p.flush(PATIENCE).unwrap());
+                producers.iter().for_each(|p| p.flush(WAIT_TIMEOUT).unwrap());
                 commit(&reader, &topic, &mut read_up_to, &ends, *lag);
             }
         }
     }
-    producers.iter().for_each(|p| p.flush(PATIENCE).unwrap());
+    producers.iter().for_each(|p| p.flush(WAIT_TIMEOUT).unwrap());
     let sent = usize::try_from(ends.iter().sum::<i64>()).unwrap();
     let mut lines = Vec::new();
     for (name, topic, count) in [("t", &topic, sent), ("x", &other, committed)] {
@@ -288,13 +288,13 @@ fn play(cluster: &mut Cluster, history: &[Step], form: &Form) -> Vec<String> {
         lines.extend(shown(name, &read(config, topic, PARTITIONS, count)));
     }
     for (name, group) in [("member", reader), ("mover", moved)] {
-        // The coordinator may have changed since the group last asked it.
-        let mut answer = None;
+        // The coordinator may have changed since the group's last request.
+        let mut response = None;
         eventually("the group's positions", || {
-            answer = group.committed_offsets(positions(&topic, &[0; 3]), PATIENCE).ok();
-            answer.is_some()
+            response = group.committed_offsets(positions(&topic, &[0; 3]), WAIT_TIMEOUT).ok();
+            response.is_some()
         });
-        let at = answer.unwrap();
+        let at = response.unwrap();
         for e in at.elements() {
             lines.push(format!("{name} {}: {:?}", e.partition(), e.offset()));
         }

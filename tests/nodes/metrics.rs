@@ -19,7 +19,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, Node, PATIENCE, eventually, requests};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT, eventually, requests};
 
 const HTTP: &str = "vltava.http.listener=127.0.0.1:HTTP\n";
 
@@ -59,7 +59,7 @@ fn send(producer: &BaseProducer, topic: &str, ages: &[i64]) -> Vec<i64> {
         timestamp
     };
     let sent = ages.iter().map(one).collect();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     sent
 }
 
@@ -100,14 +100,14 @@ fn lag_is_told_in_records_and_in_seconds() {
     // What a transaction has not committed yet, or took back, is not there to be read.
     let mut config = cluster.client();
     let transactional: BaseProducer = config.set("transactional.id", "x").create().unwrap();
-    transactional.init_transactions(PATIENCE).unwrap();
+    transactional.init_transactions(WAIT_TIMEOUT).unwrap();
     transactional.begin_transaction().unwrap();
     send(&transactional, "t", &[100, 90]);
     assert_eq!(lag("done"), Some((0.0, 0.0)));
     is("late", 2.0, sent[2]);
     let held = "vltava_topic_partition_unstable_records{topic=\"t\",partition=\"0\"}";
     eventually("two records are held back", || one(&cluster, held) == Some(2.0));
-    transactional.abort_transaction(PATIENCE).unwrap();
+    transactional.abort_transaction(WAIT_TIMEOUT).unwrap();
     eventually("nothing is held back", || one(&cluster, held).is_none());
     assert_eq!(lag("done"), Some((0.0, 0.0)));
     let last = send(&producer, "t", &[50]);
@@ -128,7 +128,7 @@ fn lag_is_of_records_that_are_there_and_of_groups_that_read() {
         let timestamp = now_ms() - age * 1000;
         let record = BaseRecord::to("compacted").partition(0).key(key).payload("x");
         producer.send(record.timestamp(timestamp)).map_err(|(e, _)| e).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
         kept = if age == 300 { timestamp } else { kept };
     }
     node.commit("g", "compacted", 0);
@@ -160,7 +160,7 @@ fn lag_is_of_records_that_are_there_and_of_groups_that_read() {
         timeout_ms: 10_000,
         ..Default::default()
     };
-    node.ask(&request, 6);
+    node.call(&request, 6);
     eventually("nothing is told of the deleted topic", || !node.metrics().contains("\"gone\""));
     assert!(waits("compacted").is_some());
 }
@@ -235,7 +235,7 @@ fn clients_are_not_asked_for_numbers_that_nobody_can_read() {
         client_software_version: "1".to_owned(),
         ..Default::default()
     };
-    let served = node.ask(&request, 4).api_keys;
+    let served = node.call(&request, 4).api_keys;
     assert!(served.iter().all(|api| api.api_key != 71 && api.api_key != 72));
 }
 
@@ -243,11 +243,11 @@ fn clients_are_not_asked_for_numbers_that_nobody_can_read() {
 fn health_says_what_is_wrong_and_readiness_what_is_awaited() {
     let mut cluster = Cluster::of(3, HTTP);
     cluster.create("t", 1);
-    let asked = |node: &Node, path: &str| node.get(path, "*/*").unwrap();
+    let query = |node: &Node, path: &str| node.get(path, "*/*").unwrap();
     for node in &cluster.nodes {
-        eventually("it is ready", || asked(node, "/readyz").0 == 200);
+        eventually("it is ready", || query(node, "/readyz").0 == 200);
     }
-    let (status, text) = asked(&cluster.nodes[0], "/healthz?isr&disk");
+    let (status, text) = query(&cluster.nodes[0], "/healthz?isr&disk");
     assert!(status == 200 && text.contains("[+] isr: ") && !text.contains("quorum"), "{text}");
 
     // Numbers are right under load.
@@ -270,14 +270,14 @@ fn health_says_what_is_wrong_and_readiness_what_is_awaited() {
         cluster.nodes[0].get("/metrics?detail=node", "application/openmetrics-text").unwrap();
     assert!(open.1.ends_with("# EOF\n") && !open.1.contains("topic="), "{}", open.1);
     assert!(open.1.contains("vltava_request_duration_seconds_count{request=\"Metadata\"}"));
-    assert_eq!(asked(&cluster.nodes[0], "/metrics?detail=all").0, 400);
+    assert_eq!(query(&cluster.nodes[0], "/metrics?detail=all").0, 400);
 
     cluster.nodes[2].kill();
     eventually("the partition lacks a replica", || {
-        let (status, text) = asked(&cluster.nodes[0], "/healthz?isr");
+        let (status, text) = query(&cluster.nodes[0], "/healthz?isr");
         status == 503 && text.contains("next: start the offline brokers: 3")
     });
-    assert_eq!(asked(&cluster.nodes[0], "/readyz").0, 200, "it serves all the same");
+    assert_eq!(query(&cluster.nodes[0], "/readyz").0, 200, "it serves all the same");
 
     let active = "kafka_controller_kafkacontroller_activecontrollercount";
     let mut leads = None;
@@ -292,11 +292,11 @@ fn health_says_what_is_wrong_and_readiness_what_is_awaited() {
     });
     cluster.nodes[leads].kill();
     eventually("the last one knows that it is alone", || {
-        let (status, text) = asked(&cluster.nodes[1 - leads], "/healthz?quorum");
+        let (status, text) = query(&cluster.nodes[1 - leads], "/healthz?quorum");
         status == 503 && text.contains("no leader: controllers 1, 2, 3 cannot form a majority")
     });
     let last = &cluster.nodes[1 - leads];
-    let (status, text) = asked(last, "/healthz?isr");
+    let (status, text) = query(last, "/healthz?isr");
     assert!(status == 503 && text.contains("unknown without an active controller"), "{text}");
     assert_eq!(last.series("kafka_server_raftmetrics_current_leader"), Some(-1.0));
     cluster.nodes[1 - leads].kill();
@@ -306,7 +306,7 @@ fn health_says_what_is_wrong_and_readiness_what_is_awaited() {
         let Some((503, text)) = node.get("/readyz", "*/*") else { return false };
         text.contains("[-] metadata: no active controller is known")
     });
-    assert_eq!(asked(node, "/livez"), (200, "ok\n".to_owned()));
+    assert_eq!(query(node, "/livez"), (200, "ok\n".to_owned()));
     cluster.nodes[0].start();
     cluster.nodes[1].start();
     for node in &cluster.nodes {

@@ -1,4 +1,4 @@
-//! What an operator asks of a node and its files: kafka-dump-log, doctor, safe-to-stop, config diff.
+//! Operator tools for a node and its files: kafka-dump-log, doctor, safe-to-stop, config diff.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{Cluster, Node, PATIENCE};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT};
 
 fn vltava(words: &[&str]) -> (Option<i32>, String) {
     let Output { status, stdout, stderr } =
@@ -27,14 +27,14 @@ fn dump(file: &Path, words: &[&str]) -> (Option<i32>, String) {
 /// A committed and an aborted transaction with a record each, and an offset of a group.
 fn write(node: &Node) {
     let producer: BaseProducer = node.client().set("transactional.id", "tx").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     for value in ["kept", "gone"] {
         producer.begin_transaction().unwrap();
         producer.send(BaseRecord::to("t").key("k").payload(value)).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
         match value {
-            "kept" => producer.commit_transaction(PATIENCE).unwrap(),
-            _ => producer.abort_transaction(PATIENCE).unwrap(),
+            "kept" => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
+            _ => producer.abort_transaction(WAIT_TIMEOUT).unwrap(),
         }
     }
     let consumer: BaseConsumer = node.client().set("group.id", "g").create().unwrap();
@@ -128,15 +128,18 @@ fn a_cluster_tells_what_a_node_is_needed_for() {
     cluster.create("t", 1);
     let servers = cluster.nodes[0].address();
     let servers = ["--bootstrap-server", &servers];
-    let ask = |words: &[&str]| vltava(&[words, &servers[..]].concat());
-    assert_eq!(ask(&["safe-to-stop", "2"]), (Some(0), "yes: node 2 can be stopped\n".to_owned()));
-    let (code, text) = ask(&["safe-to-stop", "9"]);
+    let run_tool = |words: &[&str]| vltava(&[words, &servers[..]].concat());
+    assert_eq!(
+        run_tool(&["safe-to-stop", "2"]),
+        (Some(0), "yes: node 2 can be stopped\n".to_owned())
+    );
+    let (code, text) = run_tool(&["safe-to-stop", "9"]);
     assert!(code == Some(1) && text.contains("node 9 does not exist"), "{text}");
     let file = cluster.nodes[0].config();
     assert_eq!(vltava(&["config", "check", &file]).0, Some(0));
-    let (code, text) = ask(&["config", "diff", &file]);
+    let (code, text) = run_tool(&["config", "diff", &file]);
     assert_eq!(code, Some(0), "{text}");
-    let (code, text) = ask(&["config", "diff", &file, "--override", "num.partitions=9"]);
+    let (code, text) = run_tool(&["config", "diff", &file, "--override", "num.partitions=9"]);
     assert_eq!(code, Some(1), "{text}");
     assert!(
         text.starts_with("num.partitions\n  file:    9 (--override)\n  running: 1 (default"),
@@ -144,7 +147,7 @@ fn a_cluster_tells_what_a_node_is_needed_for() {
     );
 
     cluster.nodes[2].stop();
-    let (code, text) = ask(&["safe-to-stop", "2"]);
+    let (code, text) = run_tool(&["safe-to-stop", "2"]);
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("t-0 rejects writes with acks=all: 1 in sync"), "{text}");
     let (code, text) = vltava(&["doctor", &file]);
@@ -152,8 +155,8 @@ fn a_cluster_tells_what_a_node_is_needed_for() {
     assert!(text.contains("broker 3 is registered but not running\n  fix: "), "{text}");
 }
 
-/// What a tool says that these servers are asked by.
-fn ask(servers: &str, words: &str) -> String {
+/// The output of a tool run against these servers.
+fn run_tool(servers: &str, words: &str) -> String {
     let words: Vec<&str> = words.split_whitespace().collect();
     let (code, text) = vltava(&[&words, &["--bootstrap-server", servers][..]].concat());
     assert_eq!(code, Some(0), "{words:?}: {text}");
@@ -176,13 +179,13 @@ fn what_a_cluster_has_is_the_same_running_and_stopped() {
          super.users=User:ANONYMOUS\n",
     );
     let (servers, file) = (node.address(), node.config());
-    let ask = |words: &str| ask(&servers, words);
-    ask("topics --create --topic t --partitions 2 --config retention.ms=86400000");
+    let run_tool = |words: &str| run_tool(&servers, words);
+    run_tool("topics --create --topic t --partitions 2 --config retention.ms=86400000");
     write(&node);
     let first = node.dir.join("first.json");
     let partition = r#"{"topic": "t", "partition": 1, "offset": 1}"#;
     fs::write(&first, format!(r#"{{"version": 1, "partitions": [{partition}]}}"#)).unwrap();
-    ask(&format!("delete-records --offset-json-file {}", first.display()));
+    run_tool(&format!("delete-records --offset-json-file {}", first.display()));
     for change in [
         "configs --alter --entity-type users --entity-name alice --add-config \
          SCRAM-SHA-256=[iterations=8192,password=secret]",
@@ -193,7 +196,7 @@ fn what_a_cluster_has_is_the_same_running_and_stopped() {
          consumer.session.timeout.ms=50000",
         "acls --add --allow-principal User:alice --operation Read --topic t",
     ] {
-        ask(change);
+        run_tool(change);
     }
     let running = listing(&servers);
     for line in [
@@ -225,16 +228,20 @@ fn what_a_cluster_has_is_the_same_running_and_stopped() {
     assert!(text.contains("\n+ log t-1 from 1 to 8, 7 batches, "), "{text}");
 }
 
-/// A broker that holds a client back answers without records.
+/// A broker that throttles a client responds without records.
 #[test]
 fn a_quota_keeps_nothing_out_of_what_a_cluster_has() {
     let mut node = Node::alone("quota.window.num=3\n");
     let (servers, file) = (node.address(), node.config());
-    let ask = |words: &str| ask(&servers, words);
-    ask("topics --create --topic large --partitions 1");
-    ask("producer-perf-test --topic large --num-records 2500 --record-size 1000 --throughput -1");
-    ask("configs --alter --entity-type clients --entity-default --add-config \
-         consumer_byte_rate=500000");
+    let run_tool = |words: &str| run_tool(&servers, words);
+    run_tool("topics --create --topic large --partitions 1");
+    run_tool(
+        "producer-perf-test --topic large --num-records 2500 --record-size 1000 --throughput -1",
+    );
+    run_tool(
+        "configs --alter --entity-type clients --entity-default --add-config \
+         consumer_byte_rate=500000",
+    );
     let earlier = node.dir.join("running.txt");
     fs::write(&earlier, listing(&servers)).unwrap();
     node.stop();
@@ -251,6 +258,6 @@ fn a_daemon_without_a_place_for_its_output_names_the_variable() {
         .env("LOG_DIR", format!("{}/below-a-file", node.config()))
         .output()
         .unwrap();
-    let said = String::from_utf8(ran.stderr).unwrap();
-    assert!(!ran.status.success() && said.contains("Set LOG_DIR"), "{said}");
+    let output = String::from_utf8(ran.stderr).unwrap();
+    assert!(!ran.status.success() && output.contains("Set LOG_DIR"), "{output}");
 }

@@ -12,9 +12,9 @@ use rdkafka::{
     message::{Header, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava_app::tools::page::{Answer, Page, Viewer};
+use vltava_app::tools::page::{Page, PageResponse, Viewer};
 
-use crate::harness::{Node, PATIENCE, eventually};
+use crate::harness::{Node, WAIT_TIMEOUT, eventually};
 
 /// What somebody may have written into a name, a record or a header.
 const SCRIPT: &str = "<script>alert('1')</script>\u{1b}[2J";
@@ -28,7 +28,8 @@ fn has_foreign_script(body: &str) -> bool {
 
 /// The view; nothing that users wrote is an element or a control character in it.
 async fn view(page: &Page, path: &str, query: &str) -> String {
-    let Answer { status, body, .. } = page.answer(&Viewer::unrestricted(), path, query).await;
+    let PageResponse { status, body, .. } =
+        page.respond(&Viewer::unrestricted(), path, query).await;
     assert_eq!(status, 200, "{path}: {body}");
     assert!(!has_foreign_script(&body) && !body.contains('\u{1b}'), "{path}: {body}");
     body
@@ -47,7 +48,7 @@ async fn the_page_shows_the_cluster_and_obeys_nobody() {
     let mut config = node.client();
     config.set("transactional.id", SCRIPT).set("client.id", SCRIPT);
     let producer: BaseProducer = config.create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     for id in 0..120 {
         let value = format!(r#"{{"order":{{"id":{id},"note":"{}"}}}}"#, "<script>");
@@ -56,7 +57,7 @@ async fn the_page_shows_the_cluster_and_obeys_nobody() {
             BaseRecord::to("orders").partition(0).key(SCRIPT).payload(&value).headers(headers);
         producer.send(record).map_err(|(e, _)| e).unwrap();
     }
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     let mut config = node.client();
     config.set("group.id", SCRIPT).set("client.id", SCRIPT).set("enable.auto.commit", "false");
     let member: BaseConsumer = config.create().unwrap();
@@ -106,7 +107,8 @@ async fn the_page_shows_the_cluster_and_obeys_nobody() {
         ("/broker", "id=<script>", "&lt;script&gt;"),
         ("/../etc/passwd", "", "page does not exist"),
     ] {
-        let Answer { status, body, .. } = page.answer(&Viewer::unrestricted(), path, query).await;
+        let PageResponse { status, body, .. } =
+            page.respond(&Viewer::unrestricted(), path, query).await;
         assert!(
             status >= 400 && body.contains(why) && !has_foreign_script(&body),
             "{path}: {body}"
@@ -114,21 +116,23 @@ async fn the_page_shows_the_cluster_and_obeys_nobody() {
     }
 }
 
-/// All that the HTTP listener of `node` answers.
-fn ask(node: &Node, method: &str, path: &str) -> String {
+/// The whole response of `node`'s HTTP listener.
+fn http_exchange(node: &Node, method: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", node.http)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     write!(stream, "{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
         .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 #[test]
 fn browsers_get_it_with_rules_and_only_to_read() {
     let node = Node::alone("vltava.http.listener=127.0.0.1:HTTP\nvltava.http.page=true\n");
-    eventually("the page is there", || ask(&node, "GET", "/").starts_with("HTTP/1.1 200 "));
+    eventually("the page is there", || {
+        http_exchange(&node, "GET", "/").starts_with("HTTP/1.1 200 ")
+    });
     for (method, path, status) in [
         ("GET", "/", "200 OK"),
         ("GET", "/style.css", "200 OK"),
@@ -137,12 +141,15 @@ fn browsers_get_it_with_rules_and_only_to_read() {
         ("DELETE", "/topic?name=orders", "405 Method Not Allowed"),
         ("GET", "/livez", "200 OK"),
     ] {
-        let answer = ask(&node, method, path);
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status}\r\n")), "{method} {path}: {answer}");
+        let response = http_exchange(&node, method, path);
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}\r\n")),
+            "{method} {path}: {response}"
+        );
         if method == "GET" && path != "/livez" {
             let rules = "content-security-policy: default-src 'none'; style-src 'self'; img-src 'self'; \
                  script-src 'self'; connect-src 'self';";
-            has(&answer, &[rules, "x-content-type-options: nosniff", "cache-control: no-store"]);
+            has(&response, &[rules, "x-content-type-options: nosniff", "cache-control: no-store"]);
         }
     }
 }
@@ -152,6 +159,6 @@ fn without_its_key_there_is_no_page() {
     let node = Node::alone("vltava.http.listener=127.0.0.1:HTTP\n");
     eventually("the listener is there", || node.get("/readyz", "*/*").is_some_and(|a| a.0 == 200));
     for path in ["/", "/style.css", "/topics"] {
-        assert!(ask(&node, "GET", path).starts_with("HTTP/1.1 404 "), "{path}");
+        assert!(http_exchange(&node, "GET", path).starts_with("HTTP/1.1 404 "), "{path}");
     }
 }

@@ -17,8 +17,8 @@ fn produce(node: &Node, options: &str) -> Result<String, String> {
 #[test]
 fn a_record_that_only_fits_compressed_is_written() {
     let cluster = Cluster::with_brokers(1, "");
-    let said = produce(cluster.node(2), "").unwrap();
-    assert!(said.contains("Wrote 3 records"), "{said}");
+    let output = produce(cluster.node(2), "").unwrap();
+    assert!(output.contains("Wrote 3 records"), "{output}");
     assert!(tool(cluster.node(2), "consume t").unwrap().contains(&"ab".repeat(600_000)));
 }
 

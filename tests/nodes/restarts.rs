@@ -14,7 +14,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, read};
 
 fn send(producer: &BaseProducer, topic: &str, from: i32, to: i32) {
     for n in from..to {
@@ -37,7 +37,7 @@ fn idempotent(node: &Node) -> BaseProducer {
 /// Reads until `count` values are there or nothing new comes.
 fn consume(consumer: &BaseConsumer, count: usize) -> BTreeMap<String, usize> {
     let (mut seen, mut read, start) = (BTreeMap::new(), 0, Instant::now());
-    while read < count && start.elapsed() < PATIENCE {
+    while read < count && start.elapsed() < WAIT_TIMEOUT {
         if let Some(Ok(message)) = consumer.poll(Duration::from_millis(100)) {
             let value = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
             *seen.entry(value).or_default() += 1;
@@ -62,7 +62,7 @@ fn acknowledged_records_survive_kill_and_each_is_there_once() {
     send(&producer, "t", 0, 5_000);
     node.kill_and_restart();
     send(&producer, "t", 5_000, 10_000);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 
     let consumer = group(&node, "readers");
     consumer.subscribe(&["t"]).unwrap();
@@ -79,7 +79,7 @@ fn a_group_goes_on_where_it_committed_after_a_clean_stop() {
     node.create("t", 1);
     let producer = idempotent(&node);
     send(&producer, "t", 0, 100);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 
     let consumer = group(&node, "readers");
     consumer.subscribe(&["t"]).unwrap();
@@ -97,7 +97,7 @@ fn a_group_goes_on_where_it_committed_after_a_clean_stop() {
     let seen = consume(&consumer, 40);
     let expected: BTreeMap<String, usize> = (60..100).map(|n| (n.to_string(), 1)).collect();
     assert_eq!(seen, expected, "the rest, from the committed offset on");
-    assert_eq!(consumer.fetch_watermarks("t", 0, PATIENCE).unwrap(), (0, 100));
+    assert_eq!(consumer.fetch_watermarks("t", 0, WAIT_TIMEOUT).unwrap(), (0, 100));
 }
 
 #[test]
@@ -116,14 +116,14 @@ fn old_records_are_read_from_a_cold_disk() {
             record = back;
         }
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 
     for from in [500, 2_500, 4_500] {
         node.cool("old-0");
         let consumer = group(&node, "readers");
         let mut at = TopicPartitionList::new();
         at.add_partition_offset("old", 0, Offset::Offset(time(from))).unwrap();
-        let at = consumer.offsets_for_times(at, PATIENCE).unwrap();
+        let at = consumer.offsets_for_times(at, WAIT_TIMEOUT).unwrap();
         assert_eq!(at.elements()[0].offset(), Offset::Offset(from.into()));
         node.cool("old-0");
         consumer.assign(&at).unwrap();
@@ -139,7 +139,7 @@ fn partitions_are_led_at_the_first_start_under_another_directory_id() {
     node.create("unwritten", 1);
     let producer = idempotent(&node);
     send(&producer, "t", 0, 10);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     node.stop();
     fs::remove_file(node.data.join("meta.properties")).unwrap();
     node.format(CLUSTER_ID, &[]);
@@ -147,7 +147,7 @@ fn partitions_are_led_at_the_first_start_under_another_directory_id() {
     let producer = idempotent(&node);
     send(&producer, "t", 10, 20);
     send(&producer, "unwritten", 0, 5);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     let count = |topic: &str, count: usize| read(node.client(), topic, 1, count).len();
     assert_eq!((count("t", 20), count("unwritten", 5)), (20, 5));
     let log = node.log();
@@ -160,7 +160,7 @@ fn partitions_without_their_metadata_stay_as_they_are() {
     node.create("t", 1);
     let producer = idempotent(&node);
     send(&producer, "t", 0, 10);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     node.stop();
     let (metadata, away) = (node.data.join("__cluster_metadata-0"), node.data.join("../away"));
     fs::rename(&metadata, &away).unwrap();
@@ -171,10 +171,10 @@ fn partitions_without_their_metadata_stay_as_they_are() {
         names
     };
     let before = names();
-    let refusal = node.refusal();
+    let rejection = node.rejection();
     assert!(
-        refusal.contains("has no metadata, nor") && refusal.contains("1 partitions"),
-        "{refusal}"
+        rejection.contains("has no metadata, nor") && rejection.contains("1 partitions"),
+        "{rejection}"
     );
     assert_eq!(names(), before);
     fs::rename(&away, &metadata).unwrap();
@@ -189,13 +189,13 @@ fn a_port_that_is_taken_is_named_once_with_the_process_that_has_it() {
     node.create("t", 1);
     node.stop();
     let holder = TcpListener::bind(("127.0.0.1", node.port)).unwrap();
-    let refusal = node.refusal();
+    let rejection = node.rejection();
     let expected = format!(
         "listener PLAINTEXT: 127.0.0.1:{} is in use by process {} (",
         node.port,
         std::process::id()
     );
-    assert!(refusal.starts_with(&expected) && refusal.lines().count() == 1, "{refusal}");
+    assert!(rejection.starts_with(&expected) && rejection.lines().count() == 1, "{rejection}");
     assert!(node.data.join(".kafka_cleanshutdown").exists(), "no recovery for that");
     drop(holder);
     node.restart();
@@ -209,9 +209,9 @@ fn a_port_that_an_outgoing_connection_has_is_reported_with_cause_and_fix() {
     let outgoing = TcpStream::connect(server.local_addr().unwrap()).unwrap();
     node.port = outgoing.local_addr().unwrap().port();
     node.configure(&format!("controller.quorum.voters=1@{}", node.controller_address()));
-    let refusal = node.refusal();
+    let rejection = node.rejection();
     for part in [&node.address(), "outgoing connection", "ip_local_port_range"] {
-        assert!(refusal.contains(part), "{refusal}");
+        assert!(rejection.contains(part), "{rejection}");
     }
 }
 
@@ -224,7 +224,7 @@ fn a_second_signal_gives_no_false_warning() {
     node.terminate();
     let begun = Instant::now();
     while node.is_running() {
-        assert!(begun.elapsed() < PATIENCE, "a further signal ends a wait");
+        assert!(begun.elapsed() < WAIT_TIMEOUT, "a further signal ends a wait");
         std::thread::sleep(Duration::from_millis(100));
         node.terminate();
     }

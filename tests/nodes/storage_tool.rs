@@ -549,8 +549,8 @@ fn the_hint_for_a_corrupt_file_keeps_the_initial_voters() {
         let voters = s.first_checkpoint("d").voters;
         fs::write(s.path("d").join(META_PROPERTIES), "").unwrap();
 
-        let said = s.run(&["server", "start", "dynamic"]).err;
-        let hint = said.split_once("keeps its partitions: ").unwrap().1;
+        let output = s.run(&["server", "start", "dynamic"]).err;
+        let hint = output.split_once("keeps its partitions: ").unwrap().1;
         let hint = hint.replace("DIR/", "").replace("CLUSTER_ID", "abc");
         let ran = Command::new("sh").args(["-c", &hint]).current_dir(s.path("")).output().unwrap();
         assert!(ran.status.success(), "{hint}: {ran:?}");

@@ -23,7 +23,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Node, PATIENCE, eventually, requests};
+use crate::harness::{Node, WAIT_TIMEOUT, eventually, requests};
 
 const NONE: ErrorCode = ErrorCode::None;
 
@@ -57,7 +57,7 @@ fn topology() -> StreamsTopology {
     StreamsTopology { epoch: 0, subtopologies: vec![first, second] }
 }
 
-/// A thread that does what it is told.
+/// A thread that follows its assignment.
 struct Thread {
     id: &'static str,
     epoch: i32,
@@ -90,22 +90,23 @@ impl Thread {
     fn beat(&mut self, node: &Node) -> StreamsGroupHeartbeatResponse {
         let start = Instant::now();
         loop {
-            let answer = node.try_ask(&self.request(), 1);
-            if let Some(answer) = answer.filter(|a| !a.error_code.is_retriable()) {
-                if answer.error_code == NONE {
-                    self.epoch = answer.member_epoch;
-                    let told = [&answer.active_tasks, &answer.standby_tasks, &answer.warmup_tasks];
-                    for (own, told) in self.tasks.iter_mut().zip(told) {
-                        if let Some(told) = told {
-                            own.clone_from(told);
+            let response = node.try_call(&self.request(), 1);
+            if let Some(response) = response.filter(|a| !a.error_code.is_retriable()) {
+                if response.error_code == NONE {
+                    self.epoch = response.member_epoch;
+                    let output =
+                        [&response.active_tasks, &response.standby_tasks, &response.warmup_tasks];
+                    for (own, output) in self.tasks.iter_mut().zip(output) {
+                        if let Some(output) = output {
+                            own.clone_from(output);
                         }
                     }
                 }
-                return answer;
+                return response;
             }
-            assert!(start.elapsed() < PATIENCE, "no coordinator");
-            // Who asks for it has its topic made.
-            node.try_ask(&requests::find(0, "app"), 6);
+            assert!(start.elapsed() < WAIT_TIMEOUT, "no coordinator");
+            // Looking it up creates its topic.
+            node.try_call(&requests::find(0, "app"), 6);
             sleep(Duration::from_millis(20));
         }
     }
@@ -120,8 +121,8 @@ impl Thread {
 fn settle(node: &Node, threads: &mut [Thread], sizes: &[usize]) {
     eventually("the tasks", || {
         for thread in &mut *threads {
-            let answer = thread.beat(node);
-            assert_eq!(answer.error_code, NONE, "{:?}", answer.error_message);
+            let response = thread.beat(node);
+            assert_eq!(response.error_code, NONE, "{:?}", response.error_message);
         }
         let mut seen = BTreeMap::new();
         for thread in &*threads {
@@ -143,7 +144,7 @@ fn tool(node: &Node, args: &str) -> (String, i32) {
     (text, output.status.code().unwrap())
 }
 
-/// The coordinator of now asked for one since it began.
+/// The current coordinator has requested one since it began.
 fn descriptions_are_asked_for_and_shown(node: &Node, thread: &mut Thread) {
     let (topics, _) = tool(node, "--describe --group app --topology");
     assert!(topics.contains("repartition source"), "{topics}");
@@ -158,9 +159,9 @@ fn descriptions_are_asked_for_and_shown(node: &Node, thread: &mut Thread) {
         subtopology_id: "0".to_owned(),
         nodes: vec![StreamsNode { name: "count".to_owned(), node_type: 2, ..Default::default() }],
     });
-    assert_eq!(node.ask(&update, 0).error_code, ErrorCode::InvalidRequest, "another epoch");
+    assert_eq!(node.call(&update, 0).error_code, ErrorCode::InvalidRequest, "another epoch");
     update.topology_epoch = 0;
-    assert_eq!(node.ask(&update, 0).error_code, NONE);
+    assert_eq!(node.call(&update, 0).error_code, NONE);
     let (nodes, _) = tool(node, "--describe --group app --topology");
     assert!(nodes.contains("    Processor: count (stores: [])\n      --> none\n"), "{nodes}");
     let reset = Command::new(env!("CARGO_BIN_EXE_vltava"))
@@ -171,7 +172,7 @@ fn descriptions_are_asked_for_and_shown(node: &Node, thread: &mut Thread) {
     let why = String::from_utf8(reset.stderr).unwrap();
     assert!(!reset.status.success() && why.contains("Use kafka-streams-groups"), "{why}");
     update.member_id = "nobody".to_owned();
-    assert_eq!(node.ask(&update, 0).error_code, ErrorCode::UnknownMemberId);
+    assert_eq!(node.call(&update, 0).error_code, ErrorCode::UnknownMemberId);
 }
 
 /// Creates the streams group `app`.
@@ -183,8 +184,8 @@ pub(crate) fn join_streams_group(node: &Node) {
 fn an_application_gets_its_topics_and_its_tasks_and_outlives_the_node() {
     let mut node = Node::alone(EAGER);
     let mut one = Thread::new("one");
-    let status = |answer: &StreamsGroupHeartbeatResponse| -> Vec<i8> {
-        answer.status.iter().flatten().map(|s| s.status_code).collect()
+    let status = |response: &StreamsGroupHeartbeatResponse| -> Vec<i8> {
+        response.status.iter().flatten().map(|s| s.status_code).collect()
     };
     assert_eq!(status(&one.beat(&node)), [1], "its input does not exist");
     node.create("in", 3);
@@ -216,12 +217,12 @@ fn an_application_gets_its_topics_and_its_tasks_and_outlives_the_node() {
     });
     descriptions_are_asked_for_and_shown(&node, &mut threads[0]);
     let delete = DeleteGroupsRequest { groups_names: vec!["app".to_owned()] };
-    assert_eq!(node.ask(&delete, 3).results[0].error_code, ErrorCode::NonEmptyGroup);
+    assert_eq!(node.call(&delete, 3).results[0].error_code, ErrorCode::NonEmptyGroup);
 
     // Another topology is another application.
     let mut other = Thread::new("three").request();
     other.topology.as_mut().unwrap().subtopologies.pop();
-    let refused = node.ask(&other, 1);
+    let refused = node.call(&other, 1);
     assert_eq!(refused.error_code, ErrorCode::InvalidRequest);
     assert!(refused.error_message.unwrap().contains("a different application.id"));
 

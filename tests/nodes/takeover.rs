@@ -13,7 +13,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read, requests};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, read, requests};
 
 const MARKER_BYTES: u64 = 78;
 
@@ -24,7 +24,7 @@ fn vltava(words: &str) -> Command {
 }
 
 /// The output of a command, which must end with this exit code.
-fn said(words: &str, code: i32) -> String {
+fn stdout_of(words: &str, code: i32) -> String {
     let output = vltava(words).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{words}: {text}");
@@ -32,7 +32,7 @@ fn said(words: &str, code: i32) -> String {
 }
 
 fn takeover(node: &Node, words: &str, code: i32) -> String {
-    said(&format!("takeover {words} -c {}", node.config()), code)
+    stdout_of(&format!("takeover {words} -c {}", node.config()), code)
 }
 
 fn send(producer: &BaseProducer) {
@@ -42,7 +42,7 @@ fn send(producer: &BaseProducer) {
             .map_err(|(e, _)| e)
             .unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// A stopped Kafka with one record in each of two partitions of `t`.
@@ -77,7 +77,7 @@ fn plan_run_and_config_check_refuse_what_the_start_would() {
     for text in [
         takeover(&node, "plan", 1),
         takeover(&node, "run", 1),
-        said(&format!("config check {}", node.config()), 1),
+        stdout_of(&format!("config check {}", node.config()), 1),
     ] {
         assert!(text.contains("ssl.keystore.location=/no/such.jks"), "{text}");
     }
@@ -195,22 +195,24 @@ fn a_marker_that_kafka_skipped_is_written() {
     let mut node = Node::alone("");
     node.create("t", 2);
     let producer: BaseProducer = node.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     send(&producer);
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     let servers = format!("--bootstrap-server {}", node.address());
     let is_complete =
-        || said(&format!("transactions {servers} list"), 0).contains("CompleteCommit");
+        || stdout_of(&format!("transactions {servers} list"), 0).contains("CompleteCommit");
     eventually("the transaction is complete", is_complete);
     node.stop();
     takeover(&node, "rollback", 0);
 
-    let folder = node.data.join("t-1");
-    let log =
-        fs::OpenOptions::new().write(true).open(folder.join("00000000000000000000.log")).unwrap();
+    let partition_dir = node.data.join("t-1");
+    let log = fs::OpenOptions::new()
+        .write(true)
+        .open(partition_dir.join("00000000000000000000.log"))
+        .unwrap();
     log.set_len(log.metadata().unwrap().len() - MARKER_BYTES).unwrap();
-    let derived = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+    let derived = fs::read_dir(&partition_dir).unwrap().map(|entry| entry.unwrap().path());
     let derived =
         derived.filter(|path| path.extension().is_some_and(|e| e != "log" && e != "metadata"));
     let checkpoints =
@@ -223,9 +225,9 @@ fn a_marker_that_kafka_skipped_is_written() {
     // The abort of its next transaction must not take the committed record along.
     producer.begin_transaction().unwrap();
     send(&producer);
-    producer.abort_transaction(PATIENCE).unwrap();
+    producer.abort_transaction(WAIT_TIMEOUT).unwrap();
     eventually("each partition has two markers", || {
-        said(&format!("get-offsets {servers} --topic t"), 0) == "t:0:4\nt:1:4\n"
+        stdout_of(&format!("get-offsets {servers} --topic t"), 0) == "t:0:4\nt:1:4\n"
     });
     let mut committed = node.client();
     committed.set("isolation.level", "read_committed");
@@ -258,14 +260,14 @@ fn kafka_3_3_stays_reachable_until_a_feature_is_raised() {
 
     node.restart();
     assert_eq!(
-        consumer.committed_offsets(offsets, PATIENCE).unwrap().elements()[0].offset(),
+        consumer.committed_offsets(offsets, WAIT_TIMEOUT).unwrap().elements()[0].offset(),
         Offset::Offset(5)
     );
-    let told = said(
+    let output = stdout_of(
         &format!("features --bootstrap-server {} upgrade --release-version 4.0", node.address()),
         0,
     );
-    assert!(told.contains("needs Apache Kafka 4.0 or later; before, 3.3"), "{told}");
+    assert!(output.contains("needs Apache Kafka 4.0 or later; before, 3.3"), "{output}");
     node.stop();
     assert!(takeover(node, "rollback", 0).contains("Apache Kafka 4.0 to 4.4 can start"));
 }
@@ -279,7 +281,7 @@ fn a_rollback_needs_a_kafka_that_can_load_the_metadata() {
     node.format(CLUSTER_ID, &["--release-version", "3.3"]);
     node.restart();
     let group = "--alter --group g --add-config consumer.session.timeout.ms=50000";
-    said(&format!("configs --bootstrap-server {} {group}", node.address()), 0);
+    stdout_of(&format!("configs --bootstrap-server {} {group}", node.address()), 0);
     node.stop();
     for words in ["plan", "rollback", "rollback --kafka-version 3.9.1"] {
         assert!(takeover(node, words, 1).contains("group configs require Apache Kafka 4.0"));
@@ -299,7 +301,7 @@ fn acls_that_would_have_another_effect_are_reported() {
     node.format(CLUSTER_ID, &["--release-version", "3.9"]);
     node.restart();
     let acl = "--add --allow-principal User:a --allow-host 127.0.0.0/8 --operation All --topic t";
-    said(&format!("acls --bootstrap-server {} {acl}", node.address()), 0);
+    stdout_of(&format!("acls --bootstrap-server {} {acl}", node.address()), 0);
     node.stop();
     takeover(node, "rollback --kafka-version 4.4", 0);
     append(node, "authorizer.class.name=");
@@ -315,7 +317,7 @@ fn a_rollback_drops_protections_only_by_name() {
          super.users=User:ANONYMOUS\n",
     );
     let acl = "--add --deny-principal Group:interns --operation Read --topic t";
-    said(&format!("acls --bootstrap-server {} {acl}", node.address()), 0);
+    stdout_of(&format!("acls --bootstrap-server {} {acl}", node.address()), 0);
     let hold = node.alter((requests::BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
     assert_eq!(hold.error_message, None);
     node.stop();

@@ -28,7 +28,7 @@ use vltava_app::{
 };
 
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, authority::Authority, eventually, requests,
+    CLUSTER_ID, Cluster, Node, Raw, Roles, WAIT_TIMEOUT, authority::Authority, eventually, requests,
 };
 
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -63,12 +63,12 @@ fn cluster(ca: &Authority, protocol: &str, more: &str) -> Cluster {
     cluster
 }
 
-/// Runs one of Kafka's tools against `node` as the file `client` of its folder says.
+/// Runs one of Kafka's tools against `node` with the file `client` in its directory.
 fn tool(node: &Node, client: &str, args: &[&str], input: &[u8]) -> Output {
     let file = node.dir.join(client);
     let server = safe(node);
     let (name, rest) = args.split_first().unwrap();
-    // The way in stands before what is asked.
+    // Connection options precede the other arguments.
     let mut ran = Command::new(crate::harness::binary());
     ran.arg(name).arg("--command-config").arg(file);
     if !rest.contains(&"--bootstrap-controller") {
@@ -133,18 +133,18 @@ fn a_cluster_speaks_tls_with_certificates_on_both_sides() {
     client("mallory", Some(other.sign("alice", &[])), "");
     for who in ["nobody", "mallory"] {
         let listed = tool(node, who, &["topics", "--list"], b"");
-        let said = text(listed.stdout);
-        assert!(said.contains("SSL handshake with") && !listed.status.success(), "{said}");
+        let output = text(listed.stdout);
+        assert!(output.contains("SSL handshake with") && !listed.status.success(), "{output}");
     }
     node.await_log("SSL handshake failed: the client sent no certificate");
 
-    // Who speaks without it is told of, and not answered.
+    // A plaintext client is logged, and gets no response.
     let mut plain = TcpStream::connect(safe(node)).unwrap();
-    plain.set_read_timeout(Some(PATIENCE)).unwrap();
+    plain.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     plain.write_all(&[0, 0, 0, 9, 0, 18, 0, 0, 0, 0, 0, 1, 0]).unwrap();
-    let mut answer = Vec::new();
-    let _ = plain.read_to_end(&mut answer);
-    assert!(answer.len() < 10, "an alert at most: {answer:?}");
+    let mut response = Vec::new();
+    let _ = plain.read_to_end(&mut response);
+    assert!(response.len() < 10, "an alert at most: {response:?}");
     node.await_log("the peer does not use TLS");
     let mut secret = TcpStream::connect(node.address()).unwrap();
     secret.write_all(&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]).unwrap();
@@ -190,13 +190,13 @@ fn a_node_does_not_start_with_a_certificate_that_is_none() {
     ));
     node.configure(&settings);
     node.format(CLUSTER_ID, &[]);
-    assert!(node.refusal().contains("node.pem: no such file"));
+    assert!(node.rejection().contains("node.pem: no such file"));
     let ca = Authority::new("ca");
     let (one, two) = (ca.sign("a", &[]), ca.sign("b", &[]));
     let (key, _) = one.split_once("-----BEGIN CERT").unwrap();
     let (_, certificate) = two.split_once("-----BEGIN CERT").unwrap();
     fs::write(node.dir.join("node.pem"), format!("{key}-----BEGIN CERT{certificate}")).unwrap();
-    assert!(node.refusal().contains("no certificate that matches its private key"));
+    assert!(node.rejection().contains("no certificate that matches its private key"));
     eventually("it has ended", || TcpStream::connect(node.address()).is_err());
 }
 
@@ -237,8 +237,8 @@ async fn certificates_are_renewed_while_nodes_run() {
     let hosts = HOSTS;
     let node = alone(&ca.pem, &ca.sign("node", &hosts));
     let dial = async || enter(node.http, &ca.pem).await.unwrap();
-    let ask = async |peer: &mut Raw| {
-        assert!(!peer.ask(&MetadataRequest::default(), 12).await.brokers.is_empty());
+    let send = async |peer: &mut Raw| {
+        assert!(!peer.call(&MetadataRequest::default(), 12).await.brokers.is_empty());
     };
     let mut old = dial().await;
 
@@ -252,8 +252,8 @@ async fn certificates_are_renewed_while_nodes_run() {
     };
     put("node.pem", &ca.sign("node", &hosts));
     node.await_log("Reloaded the certificate of \"O=Test,CN=node\"");
-    ask(&mut old).await;
-    ask(&mut dial().await).await;
+    send(&mut old).await;
+    send(&mut dial().await).await;
     for (pem, why) in [
         (ca.sign("somebody", &hosts), "the new certificate's subject \"O=Test,CN=somebody\""),
         (ca.sign("node", &["localhost"]), "alternative names of the old one: ip:127.0.0.1"),
@@ -263,7 +263,7 @@ async fn certificates_are_renewed_while_nodes_run() {
     ] {
         put("node.pem", &pem);
         node.await_log(why);
-        ask(&mut dial().await).await;
+        send(&mut dial().await).await;
     }
 
     // By the configuration, too: at once, or not at all.
@@ -278,11 +278,11 @@ async fn certificates_are_renewed_while_nodes_run() {
     let next = node.dir.join("next.pem");
     let taken = set("ssl.keystore.location", next.to_str().unwrap());
     assert_eq!(taken.error_code, ErrorCode::None, "{taken:?}");
-    eventually("it is taken", || node.said("Reloaded the certificate of").len() == 2);
+    eventually("it is taken", || node.log_lines("Reloaded the certificate of").len() == 2);
     let plain = node.alter((4, "1"), &[("ssl.keystore.location", Some("/x"))]);
     assert!(plain.error_message.unwrap().contains("using the listener prefix"));
-    ask(&mut dial().await).await;
-    ask(&mut old).await;
+    send(&mut dial().await).await;
+    send(&mut old).await;
 }
 
 #[tokio::test]
@@ -297,7 +297,7 @@ async fn a_renewal_is_loaded_only_once_it_is_valid() {
     enter(node.http, &ca.pem).await.unwrap();
 }
 
-/// What clients do until they are told that it is enough.
+/// What clients do until they are stopped.
 #[derive(Default)]
 struct Load {
     /// Rounds that each client has begun; in one a producer sends one record.
@@ -318,9 +318,9 @@ impl Load {
     }
 
     async fn produce(&self, raw: &mut Raw) {
-        let answer = raw.ask(&requests::produce("t", &Batch::of(1, 5_000, 0), None), 12).await;
-        let code = answer.responses[0].partition_responses[0].error_code;
-        assert_eq!(code, ErrorCode::None, "{answer:?}");
+        let response = raw.call(&requests::produce("t", &Batch::of(1, 5_000, 0), None), 12).await;
+        let code = response.responses[0].partition_responses[0].error_code;
+        assert_eq!(code, ErrorCode::None, "{response:?}");
     }
 
     /// Reads all that is sent.
@@ -341,9 +341,9 @@ impl Load {
                 topics: vec![topic],
                 ..FetchRequest::default()
             };
-            let answer = raw.ask(&request, 12).await;
-            let found = &answer.responses[0].partitions[0];
-            assert_eq!(found.error_code, ErrorCode::None, "{answer:?}");
+            let response = raw.call(&request, 12).await;
+            let found = &response.responses[0].partitions[0];
+            assert_eq!(found.error_code, ErrorCode::None, "{response:?}");
             for batch in batches(found.records.bytes().map_or(&[], |bytes| bytes)) {
                 let (header, _) = batch.unwrap();
                 assert_eq!(header.base_offset, at);
@@ -366,7 +366,7 @@ async fn no_request_fails_while_certificates_are_replaced() {
         producers.push(tokio::spawn(async move {
             let mut raw = enter(port, &both).await.unwrap();
             while load.goes_on(client) {
-                // One of them comes anew for each request.
+                // One of them reconnects for each request.
                 if client == 2 {
                     raw = enter(port, &both).await.unwrap();
                 }
@@ -393,7 +393,7 @@ async fn no_request_fails_while_certificates_are_replaced() {
             node.await_log("Failed to reload the certificate");
         }
         put(round, &pem);
-        eventually("it is taken", || node.said("Reloaded the certificate of").len() == round);
+        eventually("it is taken", || node.log_lines("Reloaded the certificate of").len() == round);
         let before = load.counts();
         eventually("all clients go on", || {
             load.counts().iter().zip(before).all(|(now, before)| *now > before + 20)
@@ -405,7 +405,7 @@ async fn no_request_fails_while_certificates_are_replaced() {
     }
     let [one, two, three, _] = load.counts();
     load.sent.set(i64::try_from(one + two + three - 3).unwrap()).unwrap();
-    tokio::time::timeout(PATIENCE, consumer).await.expect("all records are there").unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, consumer).await.expect("all records are there").unwrap();
 
     assert!(enter(port, &second.pem).await.is_ok(), "the last certificate is shown");
     assert!(matches!(enter(port, &first.pem).await, Err(NetError::Tls { .. })));
@@ -499,8 +499,8 @@ fn one_command_lays_out_a_secure_cluster() {
         let mut command = Command::new(crate::harness::binary());
         text_of(command.args(["storage", "init", "--secure"]).args(more).output().unwrap())
     };
-    let said = init(&["--output", dir.to_str().unwrap()]);
-    assert!(said.contains("kafka-server-start.sh"), "{said}");
+    let output = init(&["--output", dir.to_str().unwrap()]);
+    assert!(output.contains("kafka-server-start.sh"), "{output}");
     let again = init(&["--output", dir.to_str().unwrap()]);
     assert!(again.contains("already exists and is not empty"), "{again}");
     for entry in fs::read_dir(&dir).unwrap() {
@@ -524,8 +524,8 @@ fn one_command_lays_out_a_secure_cluster() {
 
     let admin = dir.join("admin.properties");
     let done = |args: &[&str]| {
-        let (fine, said) = run(&admin, args, "");
-        assert!(fine, "{said}");
+        let (fine, output) = run(&admin, args, "");
+        assert!(fine, "{output}");
     };
     done(&["topics", "--create", "--topic", "orders"]);
     let password = ["--add-config", "SCRAM-SHA-512=[password=wonder]"];
@@ -541,8 +541,8 @@ fn one_command_lays_out_a_secure_cluster() {
         "{refused}"
     );
     done(&["acls", "--add", "--allow-principal", "User:alice", "--producer", "--topic", "orders"]);
-    let (fine, said) = run(&client, &produce, "late\n");
-    assert!(fine, "{said}");
+    let (fine, output) = run(&client, &produce, "late\n");
+    assert!(fine, "{output}");
     let all = ["console-consumer", "--topic", "orders", "--from-beginning", "--max-messages", "1"];
     assert!(run(&admin, &all, "").1.starts_with("late\n"));
 

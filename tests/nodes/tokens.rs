@@ -33,18 +33,18 @@ fn issuer() -> (String, Arc<AtomicUsize>) {
     let issued = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&issued);
     thread::spawn(move || {
-        for asked in listener.incoming() {
+        for requested in listener.incoming() {
             // Who hangs up gets none.
-            let _ = answer(&mut asked.unwrap(), &count);
+            let _ = serve_token(&mut requested.unwrap(), &count);
         }
     });
     (url, issued)
 }
 
-fn answer(asked: &mut TcpStream, count: &AtomicUsize) -> std::io::Result<()> {
+fn serve_token(requested: &mut TcpStream, count: &AtomicUsize) -> std::io::Result<()> {
     let (mut request, mut piece) = (String::new(), [0; 1024]);
     while !request.ends_with("grant_type=client_credentials&scope=kafka") {
-        let n = asked.read(&mut piece)?;
+        let n = requested.read(&mut piece)?;
         if n == 0 {
             return Ok(());
         }
@@ -60,7 +60,7 @@ fn answer(asked: &mut TcpStream, count: &AtomicUsize) -> std::io::Result<()> {
         ("401 Unauthorized", "{\"error\":\"invalid_client\"}".to_owned())
     };
     let length = body.len();
-    write!(asked, "HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}")
+    write!(requested, "HTTP/1.1 {status}\r\nContent-Length: {length}\r\n\r\n{body}")
 }
 
 /// What a tool prints that logs in with `secret`.
@@ -117,12 +117,12 @@ fn nodes_and_tools_get_tokens_and_new_ones_in_time() {
     cluster.create("t", 1);
     let node = cluster.node(1);
     assert_eq!(topics(node, &url, "secret"), "t\n");
-    let told = topics(node, &url, "wrong");
-    assert!(told.contains("HTTP status 401 Unauthorized: invalid_client"), "{told}");
+    let output = topics(node, &url, "wrong");
+    assert!(output.contains("HTTP status 401 Unauthorized: invalid_client"), "{output}");
 
     let before = issued.load(Ordering::Relaxed);
     eventually("new tokens", || issued.load(Ordering::Relaxed) >= before + 3);
     cluster.create("u", 1);
     assert_eq!(topics(node, &url, "secret"), "t\nu\n");
-    assert!(node.said("Failed authentication with").is_empty());
+    assert!(node.log_lines("Failed authentication with").is_empty());
 }

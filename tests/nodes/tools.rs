@@ -13,15 +13,14 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{Cluster, PATIENCE, eventually};
+use crate::harness::{Cluster, WAIT_TIMEOUT, eventually};
 
 /// Members are heard of often, so that a rebalance takes no seconds.
 const QUICK: &str = "group.consumer.min.heartbeat.interval.ms=200\n\
     group.consumer.heartbeat.interval.ms=200\ngroup.consumer.assignment.interval.ms=0\n";
 
-/// What a tool that is asked about `cluster` prints, as standard output and standard error, and its exit
-/// code.
-fn told(cluster: &Cluster, name: &str, args: &str) -> (String, String, i32) {
+/// Standard output, standard error and exit code of a tool that is run against `cluster`.
+fn tool_output(cluster: &Cluster, name: &str, args: &str) -> (String, String, i32) {
     let servers = cluster.brokers().next().unwrap().address();
     let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
     command.arg0(format!("kafka-{name}.sh")).args(["--bootstrap-server", &servers]);
@@ -30,22 +29,22 @@ fn told(cluster: &Cluster, name: &str, args: &str) -> (String, String, i32) {
     (text(output.stdout), text(output.stderr), output.status.code().unwrap())
 }
 
-/// Standard output of a tool that is asked about `cluster`, and its exit code.
-fn asked(cluster: &Cluster, name: &str, args: &str) -> (String, i32) {
-    let (text, _, code) = told(cluster, name, args);
+/// Standard output of a tool run against `cluster`, and its exit code.
+fn stdout_and_code(cluster: &Cluster, name: &str, args: &str) -> (String, i32) {
+    let (text, _, code) = tool_output(cluster, name, args);
     (text, code)
 }
 
-/// What a tool prints that does what it is told.
-fn said(cluster: &Cluster, name: &str, args: &str) -> String {
-    let (text, error, code) = told(cluster, name, args);
+/// The output of a tool that succeeds.
+fn stdout_of(cluster: &Cluster, name: &str, args: &str) -> String {
+    let (text, error, code) = tool_output(cluster, name, args);
     assert_eq!(code, 0, "{name} {args}: {text}{error}");
     text
 }
 
 /// The tool exits with 1, and says `why`.
 fn assert_rejected(cluster: &Cluster, name: &str, args: &str, why: &str) {
-    let (text, error, code) = told(cluster, name, args);
+    let (text, error, code) = tool_output(cluster, name, args);
     let text = text + &error;
     assert!(code == 1 && text.contains(why), "{name} {args}: exit code {code}: {text}");
 }
@@ -68,25 +67,25 @@ fn send(cluster: &Cluster, topic: &str, count: i32) {
         let record = BaseRecord::<str, str>::to(topic).partition(0).payload("x");
         producer.send(record).map_err(|(e, _)| e).unwrap_or_else(|e| panic!("{n}: {e}"));
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 fn offsets_are_found_and_records_deleted(cluster: &Cluster, dir: &tempfile::TempDir) {
     send(cluster, "t", 10);
-    assert_eq!(said(cluster, "get-offsets", "--topic t"), "t:0:10\nt:1:0\n");
-    assert_eq!(said(cluster, "get-offsets", "--topic-partitions t:1-"), "t:1:0\n");
+    assert_eq!(stdout_of(cluster, "get-offsets", "--topic t"), "t:0:10\nt:1:0\n");
+    assert_eq!(stdout_of(cluster, "get-offsets", "--topic-partitions t:1-"), "t:1:0\n");
     let start = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"offset":4}]}"#;
     let file = file(dir, "records.json", start);
-    let deleted = said(cluster, "delete-records", &format!("--offset-json-file {file}"));
+    let deleted = stdout_of(cluster, "delete-records", &format!("--offset-json-file {file}"));
     assert_eq!(deleted.lines().last(), Some("partition: t-0\tlow_watermark: 4"));
-    assert_eq!(said(cluster, "get-offsets", "--topic t --time earliest"), "t:0:4\nt:1:0\n");
-    let json = said(cluster, "get-offsets", "--topic t --partitions 0 --json");
+    assert_eq!(stdout_of(cluster, "get-offsets", "--topic t --time earliest"), "t:0:4\nt:1:0\n");
+    let json = stdout_of(cluster, "get-offsets", "--topic t --partitions 0 --json");
     assert_eq!(json, "[{\"offset\":10,\"partition\":0,\"topic\":\"t\"}]\n");
-    assert_eq!(asked(cluster, "get-offsets", "--topic none"), (String::new(), 1));
+    assert_eq!(stdout_and_code(cluster, "get-offsets", "--topic none"), (String::new(), 1));
 }
 
 fn groups_are_described_reset_and_deleted(cluster: &Cluster) {
-    let groups = |args: &str| said(cluster, "consumer-groups", args);
+    let groups = |args: &str| stdout_of(cluster, "consumer-groups", args);
     let mut config = cluster.client();
     config.set("group.id", "g").set("group.protocol", "consumer").set("client.id", "me");
     config.set("auto.offset.reset", "earliest").set("enable.auto.commit", "false");
@@ -136,7 +135,12 @@ fn groups_are_described_reset_and_deleted(cluster: &Cluster) {
         "t,0,4\n\n"
     );
     assert_eq!(
-        asked(cluster, "consumer-groups", "--reset-offsets --group g --topic t:9 --to-latest").1,
+        stdout_and_code(
+            cluster,
+            "consumer-groups",
+            "--reset-offsets --group g --topic t:9 --to-latest"
+        )
+        .1,
         1
     );
     let deleted = groups("--delete-offsets --group g --topic t");
@@ -144,7 +148,7 @@ fn groups_are_described_reset_and_deleted(cluster: &Cluster) {
         deleted.starts_with("Request succeeded for deleting offsets from group g."),
         "{deleted}"
     );
-    let all = said(cluster, "groups", "--list");
+    let all = stdout_of(cluster, "groups", "--list");
     assert_eq!(rows(&all, 1), [["g", "Consumer", "consumer"]]);
     let deleted = groups("--delete --group g");
     assert_eq!(deleted, "Deletion of requested consumer groups ('g') was successful.\n");
@@ -153,7 +157,7 @@ fn groups_are_described_reset_and_deleted(cluster: &Cluster) {
 }
 
 fn configurations_are_changed(cluster: &Cluster) {
-    let configs = |args: &str| said(cluster, "configs", args);
+    let configs = |args: &str| stdout_of(cluster, "configs", args);
     let done = configs(
         "--alter --topic t --add-config cleanup.policy=[compact,delete],retention.ms=99999999",
     );
@@ -169,17 +173,18 @@ fn configurations_are_changed(cluster: &Cluster) {
     assert!(!shown.contains("retention.ms"), "{shown}");
     // Records without a key are sent there later.
     configs("--alter --topic t --delete-config cleanup.policy");
-    // Each broker tells of its own file.
+    // Each broker reports its own file.
     for id in ["2", "3"] {
         let all = configs(&format!("--describe --broker {id} --all"));
         assert!(all.contains(&format!("\n  node.id={id} sensitive=false")), "{all}");
     }
     let logger = configs("--alter --broker-logger 3 --add-config kafka.log=DEBUG");
     assert_eq!(logger, "Completed updating config for broker-logger 3.\n");
-    let (text, code) = asked(cluster, "configs", "--alter --topic t --add-config no.such=1");
+    let (text, code) =
+        stdout_and_code(cluster, "configs", "--alter --topic t --add-config no.such=1");
     assert_eq!((text.as_str(), code), ("", 1));
 
-    let metrics = |args: &str| said(cluster, "client-metrics", args);
+    let metrics = |args: &str| stdout_of(cluster, "client-metrics", args);
     metrics("--alter --name m --interval 1000 --metrics a,b");
     assert_eq!(metrics("--list"), "m\n");
     let shown = "Client metrics configs for m are:\n  interval.ms=1000\n  match=\n  metrics=a,b\n";
@@ -189,7 +194,7 @@ fn configurations_are_changed(cluster: &Cluster) {
 }
 
 fn partitions_move(cluster: &Cluster, dir: &tempfile::TempDir) {
-    let reassign = |args: &str| said(cluster, "reassign-partitions", args);
+    let reassign = |args: &str| stdout_of(cluster, "reassign-partitions", args);
     let topics = file(dir, "topics.json", r#"{"version":1,"topics":[{"topic":"moved"}]}"#);
     let generated =
         reassign(&format!("--generate --topics-to-move-json-file {topics} --broker-list 3"));
@@ -207,17 +212,19 @@ fn partitions_move(cluster: &Cluster, dir: &tempfile::TempDir) {
         reassign(&format!("--verify --reassignment-json-file {plan}")).contains(done)
     });
     assert_eq!(reassign("--list"), "No partition reassignments found.\n");
-    let throttled = said(cluster, "configs", "--describe --topic moved");
+    let throttled = stdout_of(cluster, "configs", "--describe --topic moved");
     assert_eq!(throttled, "Dynamic configs for topic moved are:\n");
     let cancelled = reassign(&format!("--cancel --reassignment-json-file {plan}"));
     assert!(cancelled.starts_with("None of the specified partition reassignments are active.\n"));
 
-    let dirs = said(cluster, "log-dirs", "--describe --broker-list 3 --topic-list moved");
+    let dirs = stdout_of(cluster, "log-dirs", "--describe --broker-list 3 --topic-list moved");
     assert!(dirs.contains(r#""partition":"moved-0""#), "{dirs}");
     assert_eq!(dirs.lines().count(), 3);
-    assert_eq!(asked(cluster, "log-dirs", "--describe --broker-list 9").1, 1);
+    assert_eq!(stdout_and_code(cluster, "log-dirs", "--describe --broker-list 9").1, 1);
 
-    let elect = |args: &str| asked(cluster, "leader-election", &format!("--election-type {args}"));
+    let elect = |args: &str| {
+        stdout_and_code(cluster, "leader-election", &format!("--election-type {args}"))
+    };
     let idle = "Valid replica already elected for partitions moved-0\n".to_owned();
     assert_eq!(elect("preferred --topic moved --partition 0"), (idle, 0));
     let (text, code) = elect("unclean --topic none --partition 0");
@@ -229,14 +236,14 @@ fn transactions_are_seen_and_ended(cluster: &Cluster) {
     config.set("transactional.id", "tx").set("transaction.timeout.ms", "60000");
     let producer: BaseProducer = config.create().unwrap();
     let begin = || {
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(WAIT_TIMEOUT).unwrap();
         producer.begin_transaction().unwrap();
         let record = BaseRecord::<str, str>::to("t").partition(1).payload("x");
         producer.send(record).map_err(|(e, _)| e).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
     };
     begin();
-    let transactions = |args: &str| said(cluster, "transactions", args);
+    let transactions = |args: &str| stdout_of(cluster, "transactions", args);
     let listed = transactions("list");
     assert_eq!(rows(&listed, 1)[0][3], "Ongoing", "{listed}");
     let described = transactions("describe --transactional-id tx");
@@ -258,8 +265,8 @@ fn transactions_are_seen_and_ended(cluster: &Cluster) {
     });
 }
 
-fn features_are_told(cluster: &Cluster) {
-    let features = |args: &str| asked(cluster, "features", args);
+fn check_features(cluster: &Cluster) {
+    let features = |args: &str| stdout_and_code(cluster, "features", args);
     let (text, _) = features("describe");
     let metadata = text.lines().find(|l| l.starts_with("Feature: metadata.version ")).unwrap();
     assert!(metadata.contains("FinalizedVersionLevel: 4.4-IV2 "), "{metadata}");
@@ -272,7 +279,7 @@ fn features_are_told(cluster: &Cluster) {
 
 /// Each row of a JSON array that the tool prints.
 fn objects(cluster: &Cluster, name: &str, args: &str) -> Vec<serde_json::Value> {
-    serde_json::from_str(&said(cluster, name, &format!("{args} --json"))).unwrap()
+    serde_json::from_str(&stdout_of(cluster, name, &format!("{args} --json"))).unwrap()
 }
 
 fn the_same_is_told_as_json(cluster: &Cluster) {
@@ -287,12 +294,12 @@ fn the_same_is_told_as_json(cluster: &Cluster) {
         serde_json::from_slice::<serde_json::Value>(&output.output().unwrap().stdout).unwrap();
     }
     for what in ["--status", "--replication"] {
-        let text = said(cluster, "metadata-quorum", &format!("describe {what} --json"));
+        let text = stdout_of(cluster, "metadata-quorum", &format!("describe {what} --json"));
         assert!(text.contains("\"leaderId\":") || text.contains("\"nodeId\":"), "{text}");
     }
     let none = objects(cluster, "client-metrics", "--describe --name none");
     assert!(none.is_empty());
-    let text = said(cluster, "client-metrics", "--describe --name none");
+    let text = stdout_of(cluster, "client-metrics", "--describe --name none");
     assert!(text.contains("none doesn't exist"), "{text}");
 }
 
@@ -306,7 +313,7 @@ fn records_come_before_the_second_heartbeat_and_are_shown_as_they_are() {
     let node = cluster.brokers().next().unwrap();
     node.make(&crate::harness::requests::place("t", &[&[node.id]]));
     send(&cluster, "t", 3);
-    let read = |args: &str| said(&cluster, "console-consumer", args);
+    let read = |args: &str| stdout_of(&cluster, "console-consumer", args);
     assert_eq!(
         read("--include t.* --from-beginning --timeout-ms 10000 --max-messages 3"),
         "x\nx\nx\n"
@@ -327,7 +334,7 @@ fn records_come_before_the_second_heartbeat_and_are_shown_as_they_are() {
     idle.args(["--from-beginning", "--command-property", "auto.commit.interval.ms=100"]);
     let mut idle = idle.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     eventually("what was read is committed", || {
-        let text = asked(&cluster, "consumer-groups", "--describe --group idle").0;
+        let text = stdout_and_code(&cluster, "consumer-groups", "--describe --group idle").0;
         rows(&text, 2).first().is_some_and(|row| row[3] == "3")
     });
     idle.kill().unwrap();
@@ -338,7 +345,7 @@ fn records_come_before_the_second_heartbeat_and_are_shown_as_they_are() {
     let commit = "{\"key\":{\"type\":1,\"data\":{\"group\":\"g\",\"topic\":\"t\",\"partition\":0}},\
                   \"value\":{\"version\":";
     assert!(commits.lines().any(|line| line.starts_with(commit)), "{commits}");
-    let events = said(
+    let events = stdout_of(
         &cluster,
         "verifiable-consumer",
         "--topic t --group-id v --group-protocol consumer --max-messages 3",
@@ -369,7 +376,7 @@ fn a_cluster_is_administered_with_kafkas_tools() {
     configurations_are_changed(&cluster);
     partitions_move(&cluster, &dir);
     transactions_are_seen_and_ended(&cluster);
-    features_are_told(&cluster);
+    check_features(&cluster);
     the_same_is_told_as_json(&cluster);
 }
 
@@ -382,7 +389,7 @@ fn consumers_commit_only_what_they_wrote_out() {
     for value in ["\0\0\0\x01", "\0\0\0\x02", "no integer", "last"] {
         producer.send(BaseRecord::<str, str>::to("t").payload(value)).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     let from_start =
         [("share.auto.offset.reset", Some("earliest")), ("share.delivery.count.limit", Some("10"))];
     node.alter((crate::harness::requests::GROUP, "s"), &from_start);
@@ -414,8 +421,14 @@ fn consumers_commit_only_what_they_wrote_out() {
         assert_eq!(run(tool, &args, closed()), Some(0));
         let integers =
             "--value-deserializer org.apache.kafka.common.serialization.IntegerDeserializer";
-        assert_eq!(asked(&cluster, tool, &format!("{args} {integers}")), ("1\n2\n".to_owned(), 1));
-        assert_eq!(said(&cluster, tool, &format!("{args} --max-messages 2")), "no integer\nlast\n");
+        assert_eq!(
+            stdout_and_code(&cluster, tool, &format!("{args} {integers}")),
+            ("1\n2\n".to_owned(), 1)
+        );
+        assert_eq!(
+            stdout_of(&cluster, tool, &format!("{args} --max-messages 2")),
+            "no integer\nlast\n"
+        );
     }
 }
 
@@ -426,15 +439,15 @@ fn the_share_consumer_reads_past_transaction_markers() {
     let reset = [("share.auto.offset.reset", Some("earliest"))];
     cluster.node(1).alter((crate::harness::requests::GROUP, "s"), &reset);
     let producer: BaseProducer = cluster.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     for _ in 0..6 {
         producer.begin_transaction().unwrap();
         (0..60).for_each(|_| producer.send(BaseRecord::to("t").key("k").payload("v")).unwrap());
-        producer.commit_transaction(PATIENCE).unwrap();
+        producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     }
     // Shorter than the lock on an unacknowledged marker.
     let args = "--topic t --group s --max-messages 360 --timeout-ms 20000";
-    assert_eq!(said(&cluster, "console-share-consumer", args).lines().count(), 360);
+    assert_eq!(stdout_of(&cluster, "console-share-consumer", args).lines().count(), 360);
 }
 
 #[test]
@@ -443,8 +456,8 @@ fn every_rejected_change_exits_with_1() {
     cluster.create("t", 1);
     let dir = tempfile::tempdir().unwrap();
     let reset = "--reset-offsets --execute --group";
-    said(&cluster, "consumer-groups", &format!("{reset} c --topic t --to-latest"));
-    said(&cluster, "share-groups", &format!("{reset} s --topic t --to-latest"));
+    stdout_of(&cluster, "consumer-groups", &format!("{reset} c --topic t --to-latest"));
+    stdout_of(&cluster, "share-groups", &format!("{reset} s --topic t --to-latest"));
     let csv = file(&dir, "offsets.csv", "typo,0,0\n");
     let plan = file(&dir, "plan.csv", "c,t,0,0\n");
     let beyond = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"offset":9}]}"#;
@@ -456,7 +469,7 @@ fn every_rejected_change_exits_with_1() {
         rejected(name, &format!("{reset} {other} --topic t --to-latest"), "Error: ");
         rejected(name, &format!("--delete-offsets --group {group} --topic typo"), "Error: ");
         rejected(name, "--delete-offsets --group none --topic t", "Error: ");
-        said(&cluster, name, "--describe --group none");
+        stdout_of(&cluster, name, "--describe --group none");
     }
     for name in ["consumer-groups", "share-groups", "streams-groups"] {
         rejected(name, "--delete --group none", "could not be deleted");

@@ -34,7 +34,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Node, PATIENCE, Raw, read, requests};
+use crate::harness::{Node, Raw, WAIT_TIMEOUT, read, requests};
 
 const READ_COMMITTED: i8 = 1;
 const OFFSETS: &str = "__consumer_offsets";
@@ -58,14 +58,14 @@ async fn kill_and_restart(node: &mut Node) -> Client {
 struct Client(Raw);
 
 impl Client {
-    async fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
-        self.0.ask(request, version).await
+    async fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+        self.0.call(request, version).await
     }
 
     /// Code and base offset.
     async fn produce(&mut self, id: Option<&str>, batch: &Batch, version: i16) -> (ErrorCode, i64) {
-        let answer = self.ask(&requests::produce("t", batch, id), version).await;
-        let p = &answer.responses[0].partition_responses[0];
+        let response = self.call(&requests::produce("t", batch, id), version).await;
+        let p = &response.responses[0].partition_responses[0];
         (p.error_code, p.base_offset)
     }
 
@@ -88,9 +88,9 @@ impl Client {
             transaction_version,
         };
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
-        let answer = self.ask(&request, 2).await;
-        assert_eq!(answer.markers[0].producer_id, producer_id);
-        answer.markers[0].topics[0].partitions[0].error_code
+        let response = self.call(&request, 2).await;
+        assert_eq!(response.markers[0].producer_id, producer_id);
+        response.markers[0].topics[0].partitions[0].error_code
     }
 
     async fn end_offset(&mut self, isolation_level: i8) -> i64 {
@@ -98,8 +98,8 @@ impl Client {
         let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions: vec![partition] }];
         let request =
             ListOffsetsRequest { replica_id: -1, isolation_level, topics, ..Default::default() };
-        let answer = self.ask(&request, 7).await;
-        answer.topics[0].partitions[0].offset
+        let response = self.call(&request, 7).await;
+        response.topics[0].partitions[0].offset
     }
 
     async fn fetch(&mut self, fetch_offset: i64, max_wait_ms: i32) -> PartitionData {
@@ -116,14 +116,14 @@ impl Client {
             }],
             ..Default::default()
         };
-        let mut answer = self.ask(&request, 12).await;
-        answer.responses.remove(0).partitions.remove(0)
+        let mut response = self.call(&request, 12).await;
+        response.responses.remove(0).partitions.remove(0)
     }
 
     async fn producers(&mut self) -> Vec<ProducerState> {
         let topic = DescribeProducersTopic { name: "t".to_owned(), partition_indexes: vec![0] };
-        let mut answer = self.ask(&DescribeProducersRequest { topics: vec![topic] }, 0).await;
-        answer.topics.remove(0).partitions.remove(0).active_producers
+        let mut response = self.call(&DescribeProducersRequest { topics: vec![topic] }, 0).await;
+        response.topics.remove(0).partitions.remove(0).active_producers
     }
 
     async fn commit_offset(&mut self, producer_id: i64, offset: i64, version: i16) -> ErrorCode {
@@ -154,10 +154,10 @@ impl Client {
         };
         let start = Instant::now();
         loop {
-            let answer = self.ask(&request, version).await;
-            match answer.topics[0].partitions[0].error_code {
+            let response = self.call(&request, version).await;
+            match response.topics[0].partitions[0].error_code {
                 ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator
-                    if start.elapsed() < PATIENCE =>
+                    if start.elapsed() < WAIT_TIMEOUT =>
                 {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
@@ -176,13 +176,13 @@ impl Client {
         };
         let start = Instant::now();
         loop {
-            let answer = self.ask(&request, 7).await;
-            match answer.error_code {
+            let response = self.call(&request, 7).await;
+            match response.error_code {
                 ErrorCode::None => {
-                    let p = &answer.topics[0].partitions[0];
+                    let p = &response.topics[0].partitions[0];
                     return (p.error_code, p.committed_offset);
                 }
-                code => assert!(start.elapsed() < PATIENCE, "{code:?}"),
+                code => assert!(start.elapsed() < WAIT_TIMEOUT, "{code:?}"),
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -198,11 +198,11 @@ impl Client {
             ..Default::default()
         };
         loop {
-            let begun = self.ask(&init, 5).await;
+            let begun = self.call(&init, 5).await;
             if begun.error_code == ErrorCode::None {
                 return (begun.producer_id, begun.producer_epoch);
             }
-            assert!(start.elapsed() < PATIENCE, "{:?}", begun.error_code);
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{:?}", begun.error_code);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -215,14 +215,14 @@ impl Client {
             producer_epoch: producer.1,
             committed,
         };
-        let ended = self.ask(&request, 5).await;
+        let ended = self.call(&request, 5).await;
         (ended.error_code, ended.producer_id, ended.producer_epoch)
     }
 
     async fn await_stable(&mut self, offset: i64) {
         let start = Instant::now();
         while self.end_offset(READ_COMMITTED).await != offset {
-            assert!(start.elapsed() < PATIENCE, "the last stable offset is not {offset}");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "the last stable offset is not {offset}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -232,7 +232,7 @@ impl Client {
         self.0.coordinator(0, "g").await;
         let start = Instant::now();
         while self.end_offset(0).await != 0 {
-            assert!(start.elapsed() < PATIENCE, "no leader");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "no leader");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -259,17 +259,17 @@ async fn a_leaders_part_in_transactions() {
     assert_eq!(c.produce(None, &batch(7, 0, 4), 11).await.0, E::InvalidTxnState);
     assert_eq!((c.end_offset(0).await, c.end_offset(READ_COMMITTED).await), (4, 0));
 
-    // A reader that waits is answered when the transaction ends, and told what to leave out.
+    // A waiting reader gets its response when the transaction ends, with what to skip.
     let mut reader = connect(&node).await;
     let parked = tokio::spawn(async move { reader.fetch(0, 50_000).await });
     let now = c.fetch(0, 0).await;
     assert_eq!((now.high_watermark, now.last_stable_offset, now.records.len()), (4, 0, 0));
     assert_eq!(c.end_txn("t", (7, 0), false, 3, 1).await, E::None);
-    let got = parked.await.unwrap();
-    assert_eq!((got.high_watermark, got.last_stable_offset), (5, 5));
-    let aborted = got.aborted_transactions.unwrap();
+    let received = parked.await.unwrap();
+    assert_eq!((received.high_watermark, received.last_stable_offset), (5, 5));
+    let aborted = received.aborted_transactions.unwrap();
     assert_eq!((aborted[0].producer_id, aborted[0].first_offset, aborted.len()), (7, 0, 1));
-    assert!(!got.records.is_empty());
+    assert!(!received.records.is_empty());
     assert_eq!(c.end_txn("t", (7, 0), false, 2, 1).await, E::TransactionCoordinatorFenced);
     assert_eq!(c.end_txn("gone", (7, 0), false, 3, 1).await, E::UnknownTopicOrPartition);
 
@@ -291,7 +291,7 @@ async fn a_leaders_part_in_transactions() {
     // A transaction that nobody can vouch for does not begin.
     let verify = [("transaction.partition.verification.enable", Some("true"))];
     let alter = requests::alter((requests::BROKER, ""), &verify);
-    assert_eq!(c.ask(&alter, 1).await.responses[0].error_code, E::None);
+    assert_eq!(c.call(&alter, 1).await.responses[0].error_code, E::None);
     let start = Instant::now();
     let unverified = batch(9, 0, 0).in_txn();
     let mut epoch = 0;
@@ -301,7 +301,7 @@ async fn a_leaders_part_in_transactions() {
         if code == E::NotEnoughReplicas {
             break;
         }
-        assert!(code == E::None && start.elapsed() < PATIENCE, "{code:?}");
+        assert!(code == E::None && start.elapsed() < WAIT_TIMEOUT, "{code:?}");
         epoch += 1;
     }
     assert_eq!(c.produce(Some("y"), &unverified, 12).await.0, E::NotEnoughReplicas);
@@ -343,14 +343,14 @@ async fn brokers_add_partitions_of_clients_that_leave_it_to_them() {
     assert_eq!(c.produce(Some("x"), &first, 11).await.0, E::TransactionAbortable);
     assert_eq!(c.produce(Some("x"), &first, 10).await.0, E::InvalidTxnState);
 
-    // Two batches on one connection, the second before the first is answered.
+    // Two batches on one connection, the second before the first's response.
     for sequence in [0, 2, 4] {
         let batch = batch(id, epoch, sequence).in_txn();
         c.0.send(&requests::produce("t", &batch, Some("x")), 12).await;
     }
     for offset in [0, 2, 4] {
-        let answer = c.0.receive::<ProduceRequest>(12).await.unwrap();
-        let p = &answer.responses[0].partition_responses[0];
+        let response = c.0.receive::<ProduceRequest>(12).await.unwrap();
+        let p = &response.responses[0].partition_responses[0];
         assert_eq!((p.error_code, p.base_offset), (E::None, offset));
     }
     assert_eq!(c.commit_offset_as((id, epoch), 6, 5).await, E::None);
@@ -368,7 +368,7 @@ async fn brokers_add_partitions_of_clients_that_leave_it_to_them() {
     );
     let start = Instant::now();
     while c.committed_offset(true).await != (E::None, 6) {
-        assert!(start.elapsed() < PATIENCE, "the offset is not committed");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "the offset is not committed");
     }
     let (error, _, last) = c.finish((id, next), false).await;
     assert_eq!((error, last), (E::None, next + 1));
@@ -390,7 +390,7 @@ async fn librdkafka_reads_what_was_committed_and_nothing_else() {
         .set("auto.offset.reset", "earliest")
         .create()
         .unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     let send = |from: i32, to: i32| {
         for n in from..to {
             let value = n.to_string();
@@ -401,24 +401,24 @@ async fn librdkafka_reads_what_was_committed_and_nothing_else() {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset("t", 0, Offset::Offset(offset)).unwrap();
         let of = consumer.group_metadata().unwrap();
-        producer.send_offsets_to_transaction(&list, &of, PATIENCE).unwrap();
+        producer.send_offsets_to_transaction(&list, &of, WAIT_TIMEOUT).unwrap();
     };
     for (from, commit) in [(0, true), (100, false), (200, true), (300, false), (400, true)] {
         producer.begin_transaction().unwrap();
         send(from, from + 50);
         if commit {
             offsets(i64::from(from));
-            producer.commit_transaction(PATIENCE).unwrap();
+            producer.commit_transaction(WAIT_TIMEOUT).unwrap();
         } else {
             offsets(i64::from(from));
-            producer.flush(PATIENCE).unwrap();
-            producer.abort_transaction(PATIENCE).unwrap();
+            producer.flush(WAIT_TIMEOUT).unwrap();
+            producer.abort_transaction(WAIT_TIMEOUT).unwrap();
         }
     }
     // One that stays open.
     producer.begin_transaction().unwrap();
     send(500, 550);
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     drop(consumer);
 
     // Nothing that is open.
@@ -437,6 +437,6 @@ async fn librdkafka_reads_what_was_committed_and_nothing_else() {
     // A crash in the open transaction: the producer goes on with it, and commits.
     let mut c2 = kill_and_restart(&mut node).await;
     assert_eq!(c2.committed_offset(true).await, (ErrorCode::None, 400));
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     assert_eq!(readable(&node, 200), committed(&[0, 200, 400, 500]));
 }

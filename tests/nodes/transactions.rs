@@ -28,7 +28,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, PATIENCE, Raw, read, requests};
+use crate::harness::{Cluster, Raw, WAIT_TIMEOUT, read, requests};
 
 type Transactional = ThreadedProducer<DefaultProducerContext>;
 
@@ -40,7 +40,7 @@ fn transactional(cluster: &Cluster, id: &str, extra: &[(&str, &str)]) -> Transac
         config.set(*key, *value);
     }
     let producer: Transactional = config.create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     producer
 }
 
@@ -86,10 +86,10 @@ fn committed_records_are_read_and_aborted_ones_are_not() {
             send(&producer, "t", partition, &format!("{n}-{partition}"));
         }
         if commit {
-            producer.commit_transaction(PATIENCE).unwrap();
+            producer.commit_transaction(WAIT_TIMEOUT).unwrap();
         } else {
-            producer.flush(PATIENCE).unwrap();
-            producer.abort_transaction(PATIENCE).unwrap();
+            producer.flush(WAIT_TIMEOUT).unwrap();
+            producer.abort_transaction(WAIT_TIMEOUT).unwrap();
         }
     }
     assert_eq!(values(&cluster, "t", 2, "read_committed", 4), ["0-0", "0-1", "2-0", "2-1"]);
@@ -98,13 +98,13 @@ fn committed_records_are_read_and_aborted_ones_are_not() {
     // What is open is not read, nor is anything behind it.
     producer.begin_transaction().unwrap();
     send(&producer, "t", 0, "open");
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     let behind = transactional(&cluster, "other", &[]);
     behind.begin_transaction().unwrap();
     send(&behind, "t", 0, "behind");
-    behind.commit_transaction(PATIENCE).unwrap();
+    behind.commit_transaction(WAIT_TIMEOUT).unwrap();
     assert_eq!(values(&cluster, "t", 1, "read_committed", 2), ["0-0", "2-0"]);
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     assert_eq!(values(&cluster, "t", 1, "read_committed", 4), ["0-0", "2-0", "behind", "open"]);
 }
 
@@ -115,12 +115,12 @@ fn a_zombie_is_fenced_and_its_transaction_aborted() {
     let zombie = transactional(&cluster, "tx", &[]);
     zombie.begin_transaction().unwrap();
     send(&zombie, "t", 0, "zombie");
-    zombie.flush(PATIENCE).unwrap();
+    zombie.flush(WAIT_TIMEOUT).unwrap();
     let next = transactional(&cluster, "tx", &[]);
     next.begin_transaction().unwrap();
     send(&next, "t", 0, "next");
-    next.commit_transaction(PATIENCE).unwrap();
-    let error = zombie.commit_transaction(PATIENCE).unwrap_err();
+    next.commit_transaction(WAIT_TIMEOUT).unwrap();
+    let error = zombie.commit_transaction(WAIT_TIMEOUT).unwrap_err();
     let fenced = [RDKafkaErrorCode::Fenced, RDKafkaErrorCode::InvalidProducerEpoch];
     assert!(code(&error).is_some_and(|c| fenced.contains(&c)), "{error:?}");
     assert_eq!(values(&cluster, "t", 1, "read_committed", 1), ["next"]);
@@ -134,14 +134,14 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
     let slow = transactional(&cluster, "slow", &[("transaction.timeout.ms", "1000")]);
     slow.begin_transaction().unwrap();
     send(&slow, "t", 0, "slow");
-    slow.flush(PATIENCE).unwrap();
+    slow.flush(WAIT_TIMEOUT).unwrap();
     let other = transactional(&cluster, "other", &[]);
     other.begin_transaction().unwrap();
     send(&other, "t", 0, "other");
-    other.commit_transaction(PATIENCE).unwrap();
+    other.commit_transaction(WAIT_TIMEOUT).unwrap();
     // It is readable only once the one before it is over.
     assert_eq!(values(&cluster, "t", 1, "read_committed", 1), ["other"]);
-    assert!(slow.commit_transaction(PATIENCE).is_err());
+    assert!(slow.commit_transaction(WAIT_TIMEOUT).is_err());
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn offsets_are_committed_with_what_was_made_of_the_records() {
     for n in 0..40 {
         send(&source, "in", 0, &n.to_string());
     }
-    source.commit_transaction(PATIENCE).unwrap();
+    source.commit_transaction(WAIT_TIMEOUT).unwrap();
     drop(source);
 
     // One life of the application: it works off what it gets, and dies without notice after so many
@@ -168,7 +168,7 @@ fn offsets_are_committed_with_what_was_made_of_the_records() {
         let producer = transactional(cluster, "app", &[]);
         let (mut done, start) = (0, Instant::now());
         while done <= transactions {
-            assert!(start.elapsed() < PATIENCE, "the application stands still");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "the application stands still");
             let Some(message) = consumer.poll(Duration::from_millis(100)) else { continue };
             let message = message.unwrap();
             producer.begin_transaction().unwrap();
@@ -177,16 +177,16 @@ fn offsets_are_committed_with_what_was_made_of_the_records() {
             let mut at = TopicPartitionList::new();
             at.add_partition_offset("in", 0, Offset::Offset(message.offset() + 1)).unwrap();
             let group = consumer.group_metadata().unwrap();
-            producer.send_offsets_to_transaction(&at, &group, PATIENCE).unwrap();
+            producer.send_offsets_to_transaction(&at, &group, WAIT_TIMEOUT).unwrap();
             done += 1;
             match done {
-                _ if done > transactions => producer.flush(PATIENCE).unwrap(),
+                _ if done > transactions => producer.flush(WAIT_TIMEOUT).unwrap(),
                 // Some are given up, and done again.
                 _ if done % 5 == 0 => {
-                    producer.abort_transaction(PATIENCE).unwrap();
-                    consumer.seek("in", 0, Offset::Offset(message.offset()), PATIENCE).unwrap();
+                    producer.abort_transaction(WAIT_TIMEOUT).unwrap();
+                    consumer.seek("in", 0, Offset::Offset(message.offset()), WAIT_TIMEOUT).unwrap();
                 }
-                _ => producer.commit_transaction(PATIENCE).unwrap(),
+                _ => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
             }
         }
     };
@@ -258,13 +258,17 @@ fn one_transaction(producer: &Transactional, n: i32) -> Result<bool, KafkaError>
         send(producer, "t", partition, &format!("{n}-{partition}"));
     }
     let commit = n % 7 != 0;
-    let mut ended = if commit { producer.commit_transaction(PATIENCE) } else { abort(producer) };
+    let mut ended =
+        if commit { producer.commit_transaction(WAIT_TIMEOUT) } else { abort(producer) };
     loop {
         match ended {
             Ok(()) => return Ok(commit),
             Err(KafkaError::Transaction(ref e)) if e.is_retriable() => {
-                ended =
-                    if commit { producer.commit_transaction(PATIENCE) } else { abort(producer) };
+                ended = if commit {
+                    producer.commit_transaction(WAIT_TIMEOUT)
+                } else {
+                    abort(producer)
+                };
             }
             Err(KafkaError::Transaction(ref e)) if e.txn_requires_abort() => {
                 abort(producer)?;
@@ -277,7 +281,7 @@ fn one_transaction(producer: &Transactional, n: i32) -> Result<bool, KafkaError>
 
 fn abort(producer: &Transactional) -> Result<(), KafkaError> {
     loop {
-        match producer.abort_transaction(PATIENCE) {
+        match producer.abort_transaction(WAIT_TIMEOUT) {
             Err(KafkaError::Transaction(ref e)) if e.is_retriable() => {}
             done => return done,
         }
@@ -297,11 +301,11 @@ impl Raw {
         };
         let start = Instant::now();
         loop {
-            let r = self.ask(&request, version).await;
+            let r = self.call(&request, version).await;
             if !r.error_code.is_retriable() {
                 return (r.error_code, r.producer_id, r.producer_epoch);
             }
-            assert!(start.elapsed() < PATIENCE, "{:?}", r.error_code);
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{:?}", r.error_code);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -311,9 +315,9 @@ impl Raw {
         let request = requests::produce("t", &batch.in_txn(), Some("tx"));
         let start = Instant::now();
         loop {
-            let r = self.ask(&request, 12).await;
+            let r = self.call(&request, 12).await;
             let code = r.responses[0].partition_responses[0].error_code;
-            if !code.is_retriable() || start.elapsed() > PATIENCE {
+            if !code.is_retriable() || start.elapsed() > WAIT_TIMEOUT {
                 return code;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -338,8 +342,8 @@ impl Raw {
         };
         let start = Instant::now();
         loop {
-            let code = self.ask(&request, 5).await.topics[0].partitions[0].error_code;
-            if !code.is_retriable() || start.elapsed() > PATIENCE {
+            let code = self.call(&request, 5).await.topics[0].partitions[0].error_code;
+            if !code.is_retriable() || start.elapsed() > WAIT_TIMEOUT {
                 return code;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -355,22 +359,22 @@ impl Raw {
         };
         let start = Instant::now();
         loop {
-            let r = self.ask(&request, 5).await;
+            let r = self.call(&request, 5).await;
             if !r.error_code.is_retriable() {
                 return (r.error_code, r.producer_id, r.producer_epoch);
             }
-            assert!(start.elapsed() < PATIENCE, "{:?}", r.error_code);
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{:?}", r.error_code);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     async fn describe(&mut self) -> DescribedTransactionState {
         let request = DescribeTransactionsRequest { transactional_ids: vec!["tx".to_owned()] };
-        self.ask(&request, 0).await.transaction_states.remove(0)
+        self.call(&request, 0).await.transaction_states.remove(0)
     }
 
     async fn list(&mut self, request: ListTransactionsRequest) -> Vec<ListedTransactionState> {
-        self.ask(&request, 2).await.transaction_states
+        self.call(&request, 2).await.transaction_states
     }
 }
 
@@ -421,10 +425,10 @@ async fn each_transaction_has_an_epoch_and_partitions_are_added_by_brokers() {
     let none = ListTransactionsRequest { transactional_id_pattern: Some("t".into()), ..ongoing };
     assert_eq!(raw.list(none.clone()).await, []);
     let bad = ListTransactionsRequest { transactional_id_pattern: Some("(".into()), ..none };
-    assert_eq!(raw.ask(&bad, 2).await.error_code, ErrorCode::InvalidRegularExpression);
+    assert_eq!(raw.call(&bad, 2).await.error_code, ErrorCode::InvalidRegularExpression);
 
-    // The next transaction has the next epoch; the one before is over for good. A repeated end is
-    // told the same.
+    // The next transaction has the next epoch; the one before is over for good. A repeated end
+    // gets the same response.
     assert_eq!(raw.end((id, 0), true).await, (ErrorCode::None, id, 1));
     assert_eq!(raw.end((id, 0), true).await, (ErrorCode::None, id, 1));
     assert_eq!(raw.produce((id, 0), 1).await, ErrorCode::InvalidProducerEpoch);

@@ -1,4 +1,4 @@
-//! A quorum over real files and sockets, and how to ask things of it.
+//! A quorum over real files and sockets, and how to send it requests.
 
 use std::{sync::Arc, time::Duration};
 

@@ -45,8 +45,8 @@ const FAULTS: [Fault; 5] =
 
 impl Fault {
     /// Changes the file in place. `false` if it stays as it was.
-    fn inject(self, folder: &Path, name: &str, older: &Files) -> bool {
-        let path = folder.join(name);
+    fn inject(self, partition_dir: &Path, name: &str, older: &Files) -> bool {
+        let path = partition_dir.join(name);
         let before = fs::read(&path).unwrap();
         let (mut bytes, half) = (before.clone(), before.len() / 2);
         match self {
@@ -73,25 +73,27 @@ fn starts(segment: &[u8]) -> Vec<usize> {
     sizes.scan(0, |at, size| Some(std::mem::replace(at, *at + size))).collect()
 }
 
-fn folder(cluster: &Cluster, id: i32) -> PathBuf {
+fn partition_dir(cluster: &Cluster, id: i32) -> PathBuf {
     cluster.dir(id).join(METADATA_DIR_NAME)
 }
 
-fn files(folder: &Path) -> Files {
+fn files(partition_dir: &Path) -> Files {
     let names =
-        fs::read_dir(folder).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap());
+        fs::read_dir(partition_dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap());
     let names = names.filter(|name| name != "reserve" && !name.ends_with(".deleted"));
-    names.filter_map(|name| fs::read(folder.join(&name)).ok().map(|bytes| (name, bytes))).collect()
+    names
+        .filter_map(|name| fs::read(partition_dir.join(&name)).ok().map(|bytes| (name, bytes)))
+        .collect()
 }
 
-fn restore(folder: &Path, files: &Files) {
-    fs::remove_dir_all(folder).unwrap();
-    fs::create_dir(folder).unwrap();
-    files.iter().for_each(|(name, bytes)| fs::write(folder.join(name), bytes).unwrap());
+fn restore(partition_dir: &Path, files: &Files) {
+    fs::remove_dir_all(partition_dir).unwrap();
+    fs::create_dir(partition_dir).unwrap();
+    files.iter().for_each(|(name, bytes)| fs::write(partition_dir.join(name), bytes).unwrap());
 }
 
-fn newest(folder: &Path, suffix: &str) -> String {
-    files(folder).into_keys().rfind(|name| name.ends_with(suffix)).unwrap()
+fn newest(partition_dir: &Path, suffix: &str) -> String {
+    files(partition_dir).into_keys().rfind(|name| name.ends_with(suffix)).unwrap()
 }
 
 fn verify(cluster: &Cluster, id: i32) -> Vec<MetadataFinding> {
@@ -149,8 +151,8 @@ async fn fill(members: &[Member], prefix: &str, count: usize) {
 
 /// Starts the only voter; whether it did. It either has `count` configs or has changed nothing.
 async fn recovers(cluster: &Cluster, count: usize, case: &str) -> bool {
-    let folder = folder(cluster, 1);
-    let before = files(&folder);
+    let partition_dir = partition_dir(cluster, 1);
+    let before = files(&partition_dir);
     let findings = verify(cluster, 1);
     let opened = cluster.open(1).await;
     match &opened {
@@ -168,7 +170,7 @@ async fn recovers(cluster: &Cluster, count: usize, case: &str) -> bool {
         Err(e) => {
             let (text, finding) = (e.to_string(), findings.first().expect(case).to_string());
             assert!(text.contains(&finding) && text.contains("Restore"), "{case}: {text}");
-            assert!(files(&folder) == before, "{case}");
+            assert!(files(&partition_dir) == before, "{case}");
         }
     }
     opened.is_ok()
@@ -178,18 +180,18 @@ async fn recovers(cluster: &Cluster, count: usize, case: &str) -> bool {
 async fn a_sole_voter_recovers_fully_or_refuses_to_start() {
     for segment_bytes in [700, 1 << 20] {
         let (cluster, members) = formatted(1, LogPolicy { segment_bytes, ..small() }).await;
-        let folder = folder(&cluster, 1);
+        let partition_dir = partition_dir(&cluster, 1);
         fill(&members, "a", 20).await;
         stop(members).await;
-        let older = files(&folder);
+        let older = files(&partition_dir);
         let members = start_alone(&cluster).await;
         fill(&members, "b", 2).await;
         stop(members).await;
-        let intact = files(&folder);
+        let intact = files(&partition_dir);
         assert_eq!(verify(&cluster, 1), []);
         for (name, fault) in intact.keys().flat_map(|name| FAULTS.map(|fault| (name, fault))) {
-            restore(&folder, &intact);
-            if fault.inject(&folder, name, &older) {
+            restore(&partition_dir, &intact);
+            if fault.inject(&partition_dir, name, &older) {
                 let case = format!("{name} {fault:?}");
                 let only_copy = name.ends_with(".log")
                     || (name.ends_with(".checkpoint") && segment_bytes == 700);
@@ -224,8 +226,8 @@ async fn no_flipped_bit_passes_for_a_torn_tail() {
     let (cluster, members) = formatted(1, LogPolicy::default()).await;
     fill(&members, "a", 2).await;
     stop(members).await;
-    let folder = folder(&cluster, 1);
-    let (intact, path) = (files(&folder), folder.join(FIRST_SEGMENT));
+    let partition_dir = partition_dir(&cluster, 1);
+    let (intact, path) = (files(&partition_dir), partition_dir.join(FIRST_SEGMENT));
     let segment = &intact[FIRST_SEGMENT];
     let last = starts(segment).pop().unwrap();
     // The second time as an older version left it: then only later batches are proof.
@@ -236,9 +238,9 @@ async fn no_flipped_bit_passes_for_a_torn_tail() {
             fs::write(&path, bytes).unwrap();
             assert!(!recovers(&cluster, 3, &format!("byte {at}")).await, "byte {at}");
         }
-        let _ = fs::remove_file(folder.join("flushed-position"));
+        let _ = fs::remove_file(partition_dir.join("flushed-position"));
     }
-    restore(&folder, &intact);
+    restore(&partition_dir, &intact);
     fs::write(&path, [segment, &segment[last..last + 40]].concat()).unwrap();
     assert_eq!(verify(&cluster, 1), []);
     assert!(recovers(&cluster, 3, "a torn tail").await);
@@ -247,8 +249,8 @@ async fn no_flipped_bit_passes_for_a_torn_tail() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_heals_from_the_others_before_it_reports_a_commit_point() {
     let (cluster, mut members) = formatted(3, small()).await;
-    let folder = folder(&cluster, 3);
-    let older = files(&folder);
+    let partition_dir = partition_dir(&cluster, 3);
+    let older = files(&partition_dir);
     fill(&members, "a", 15).await;
     for suffix in [".log", ".checkpoint", "quorum-state"] {
         for fault in FAULTS {
@@ -256,7 +258,7 @@ async fn a_voter_heals_from_the_others_before_it_reports_a_commit_point() {
             fill(&members, &case, 11).await;
             let image = members[2].quorum.image();
             stop(members.pop()).await;
-            fault.inject(&folder, &newest(&folder, suffix), &older);
+            fault.inject(&partition_dir, &newest(&partition_dir, suffix), &older);
             members.push(cluster.restart(3).await);
             let quorum = &members[2].quorum;
             let known = async {
@@ -270,7 +272,7 @@ async fn a_voter_heals_from_the_others_before_it_reports_a_commit_point() {
             assert_eq!(quorum.image().configs(), image.configs(), "{case}");
         }
     }
-    assert!(!files(&folder.join("quarantine")).is_empty());
+    assert!(!files(&partition_dir.join("quarantine")).is_empty());
     stop(members).await;
 }
 
@@ -281,7 +283,7 @@ async fn two_corrupt_voters_wait_for_the_intact_one() {
     futures::future::join_all(members.into_iter().map(Member::kill)).await;
     let mut members = Vec::new();
     for (id, fault) in [(1, Fault::BitFlip), (2, Fault::Deleted)] {
-        fault.inject(&folder(&cluster, id), FIRST_SEGMENT, &Files::new());
+        fault.inject(&partition_dir(&cluster, id), FIRST_SEGMENT, &Files::new());
         members.push(cluster.restart(id).await);
     }
     assert!(timeout(timeouts().fetch * 4, leader(&members)).await.is_err(), "they elected one");
@@ -295,8 +297,8 @@ async fn two_corrupt_voters_wait_for_the_intact_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scrub_repairs_a_sole_voter_from_memory() {
     let (cluster, members) = formatted(1, LogPolicy::default()).await;
-    let folder = folder(&cluster, 1);
-    let older = files(&folder);
+    let partition_dir = partition_dir(&cluster, 1);
+    let older = files(&partition_dir);
     stop(members).await;
     let mut count = 1;
     for suffix in [".log", ".checkpoint", "quorum-state", "../meta.properties"] {
@@ -305,9 +307,12 @@ async fn a_scrub_repairs_a_sole_voter_from_memory() {
             let members = start_alone(&cluster).await;
             fill(&members, &case, 3).await;
             assert_eq!(scrub(&members[0]).await, [], "{case}");
-            let name =
-                if suffix.starts_with("..") { suffix.to_owned() } else { newest(&folder, suffix) };
-            let changed = fault.inject(&folder, &name, &older);
+            let name = if suffix.starts_with("..") {
+                suffix.to_owned()
+            } else {
+                newest(&partition_dir, suffix)
+            };
+            let changed = fault.inject(&partition_dir, &name, &older);
             let findings = scrub(&members[0]).await;
             assert_eq!(findings.is_empty(), !changed, "{case}");
             assert!(findings.iter().all(|f| f.repaired), "{case}: {findings:?}");
@@ -319,7 +324,7 @@ async fn a_scrub_repairs_a_sole_voter_from_memory() {
             assert!(recovers(&cluster, count, &case).await, "{case}");
         }
     }
-    assert!(files(&folder.join("quarantine")).contains_key(&format!("{FIRST_SEGMENT}.1")));
+    assert!(files(&partition_dir.join("quarantine")).contains_key(&format!("{FIRST_SEGMENT}.1")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -329,12 +334,12 @@ async fn a_leader_repairs_its_files_while_a_voter_is_down_and_for_readers() {
     members.remove(away).kill().await;
     fill(&members, "a", 5).await;
     let leading = &members[leader(&members).await.0];
-    let folder = folder(&cluster, leading.quorum.describe().leader.unwrap().0);
-    Fault::BitFlip.inject(&folder, FIRST_SEGMENT, &Files::new());
+    let partition_dir = partition_dir(&cluster, leading.quorum.describe().leader.unwrap().0);
+    Fault::BitFlip.inject(&partition_dir, FIRST_SEGMENT, &Files::new());
     let findings = scrub(leading).await;
     assert!(matches!(&findings[..], [finding] if finding.repaired), "{findings:?}");
     // Nobody requests a scrub now.
-    Fault::BitFlip.inject(&folder, &newest(&folder, ".checkpoint"), &Files::new());
+    Fault::BitFlip.inject(&partition_dir, &newest(&partition_dir, ".checkpoint"), &Files::new());
     let observer = Observer::start(cluster.observer(9)).unwrap();
     members.push(cluster.restart(i32::try_from(away).unwrap() + 1).await);
     together(&members).await;

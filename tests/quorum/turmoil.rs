@@ -125,7 +125,7 @@ struct History {
     proposed: u64,
     /// Records that were refused.
     refused: Vec<String>,
-    /// How often the observer lost sight of the leader.
+    /// How often the observer lost the leader.
     lost: u32,
 }
 
@@ -147,7 +147,7 @@ impl History {
         self.reached.insert(node, at.offset);
     }
 
-    fn answered(&mut self, key: String, committed: bool) {
+    fn on_reply(&mut self, key: String, committed: bool) {
         match committed {
             true => self.acknowledged.push(key),
             false => self.refused.push(key),
@@ -161,7 +161,7 @@ impl History {
 }
 
 /// What stays of a node when its process ends.
-struct Home {
+struct NodeState {
     fs: Mutex<SimFs>,
     history: Shared,
     refusing: Refusing,
@@ -186,7 +186,7 @@ fn voters() -> Vec<Voter> {
     (1..=VOTERS).map(voter).collect()
 }
 
-fn open(home: &Home) -> Arc<LogDir> {
+fn open(home: &NodeState) -> Arc<LogDir> {
     let fs = Arc::new(home.fs.lock().unwrap().clone());
     LogDir::open(fs, Path::new("/data"), Arc::new(FileCache::new(64))).unwrap().0
 }
@@ -230,7 +230,7 @@ async fn propose(id: i32, quorum: Arc<Quorum>, history: Shared, work: Work) {
             }
         };
         let (committed, ()) = tokio::join!(quorum.propose(led.epoch, &records), leaves);
-        history.lock().unwrap().answered(key, committed.is_ok());
+        history.lock().unwrap().on_reply(key, committed.is_ok());
         tokio::time::sleep(Duration::from_millis(40)).await;
     }
 }
@@ -244,7 +244,7 @@ async fn follow(id: i32, source: &dyn MetadataSource, history: &Shared) -> turmo
     Err(format!("node {id} has ended").into())
 }
 
-async fn voter(id: i32, home: Arc<Home>) -> turmoil::Result {
+async fn voter(id: i32, home: Arc<NodeState>) -> turmoil::Result {
     let settings = QuorumSettings {
         cluster_id: "cluster".into(),
         node_id: NodeId(id),
@@ -273,7 +273,7 @@ async fn voter(id: i32, home: Arc<Home>) -> turmoil::Result {
     follow(id, &*quorum, &home.history).await
 }
 
-async fn observer(home: Arc<Home>) -> turmoil::Result {
+async fn observer(home: Arc<NodeState>) -> turmoil::Result {
     let observer = Observer::start(ObserverSettings {
         cluster_id: "cluster".into(),
         node_id: NodeId(OBSERVER),
@@ -297,7 +297,7 @@ async fn observer(home: Arc<Home>) -> turmoil::Result {
 
 struct Storm {
     seeded: Seeded,
-    homes: BTreeMap<i32, Arc<Home>>,
+    homes: BTreeMap<i32, Arc<NodeState>>,
     down: Vec<i32>,
     refusing: Refusing,
     lost_disk: bool,
@@ -421,14 +421,14 @@ fn world(seed: u64, work: Work) -> (turmoil::Sim<'static>, Storm, Shared) {
     for id in 1..=VOTERS {
         let fs = disk(seed * 100 + id as u64);
         let refusing = Arc::clone(&refusing);
-        let home = Home { fs: Mutex::new(fs), history: Arc::clone(&history), refusing, work };
+        let home = NodeState { fs: Mutex::new(fs), history: Arc::clone(&history), refusing, work };
         let home = Arc::new(home);
         storm.homes.insert(id, Arc::clone(&home));
         sim.host(name(id), move || voter(id, Arc::clone(&home)));
     }
     let fs = Mutex::new(SimFs::new(seed));
     let refusing = Arc::clone(&refusing);
-    let home = Arc::new(Home { fs, history: Arc::clone(&history), refusing, work });
+    let home = Arc::new(NodeState { fs, history: Arc::clone(&history), refusing, work });
     sim.host(name(OBSERVER), move || observer(Arc::clone(&home)));
     (sim, storm, history)
 }
@@ -544,7 +544,7 @@ fn a_new_quorum_elects_a_leader_before_any_timeout() {
     assert!(times[3] < timeouts().election * 3 / 4, "{times:?}");
 }
 
-/// Also where nothing is committed, and observers report more often than they are told anything.
+/// Also where nothing is committed, and observers report more often than they are notified.
 #[test]
 fn an_idle_quorum_keeps_its_observers() {
     let (mut sim, _storm, history) = world(1, Work::Nothing);
@@ -554,7 +554,7 @@ fn an_idle_quorum_keeps_its_observers() {
     assert_eq!(history.lost, 0, "the observer lost sight of the leader");
 }
 
-/// Its followers have what it proposed last: their new leader commits it, and who asked is told so.
+/// Its followers have its last proposal: their new leader commits it, and the requester learns so.
 #[test]
 fn a_leader_that_hands_over_knows_what_became_of_its_proposals() {
     let (mut sim, _storm, history) = world(1, Work::HandOver);

@@ -71,7 +71,7 @@ impl World {
             }
             Fault::Corrupt => self.strike_bad_disk(),
             Fault::GiveUp => self.one_gives_up(),
-            Fault::Admin => self.one_asks_for_a_change(),
+            Fault::Admin => self.request_some_change(),
         }
     }
 
@@ -127,7 +127,7 @@ impl World {
         self.quorum.image().management().deleted().values().any(|kept| {
             (0..).zip(&kept.partitions).any(|(partition, p)| {
                 let is_last = p.isr.iter().chain(p.elr()).all(|other| *other == id);
-                is_last && p.has_replica(id) && !self.is_shelved(b, (kept.topic.id, partition))
+                is_last && p.has_replica(id) && !self.is_trashed(b, (kept.topic.id, partition))
             })
         })
     }

@@ -35,7 +35,7 @@ use std::{
     thread,
 };
 
-use plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS, Plan};
+use plan::{BAD_DISK_SEEDS, BUFFERING_SEEDS, MANAGED_SEEDS, Plan};
 use trace::Detail;
 use vltava_app::{config::keys::logging::LoggingConfig, telemetry};
 use world::{Summary, Violation, World};
@@ -157,7 +157,8 @@ fn seeds_hold() {
 #[test]
 fn seeds_with_held_appends_hold() {
     let count = number("SEEDS").unwrap_or(300).div_ceil(3);
-    let bad = run_all(HOLDING_SEEDS + number("SEED").unwrap_or(1) % HOLDING_SEEDS, count, jobs());
+    let bad =
+        run_all(BUFFERING_SEEDS + number("SEED").unwrap_or(1) % BUFFERING_SEEDS, count, jobs());
     assert!(bad.is_empty(), "{} of {count} seeds fail: {:?}", bad.len(), bad.first());
 }
 
@@ -177,7 +178,7 @@ fn seeds_of_a_cluster_that_manages_itself_hold() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    for seed in [3, 4, 5, HOLDING_SEEDS, BAD_DISK_SEEDS, MANAGED_SEEDS] {
+    for seed in [3, 4, 5, BUFFERING_SEEDS, BAD_DISK_SEEDS, MANAGED_SEEDS] {
         let (a, b) = (run(seed, Detail::Hashed), run(seed, Detail::Hashed));
         assert_eq!(a, b, "seed {seed}");
     }

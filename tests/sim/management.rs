@@ -73,7 +73,7 @@ impl World {
         let report =
             pb::ReportUsage { broker_id, broker_epoch, dirs, replicas, ..Default::default() };
         let (req, command) = (self.request(), Command::Submit(SubmitCommand::ReportUsage(report)));
-        self.send(Place::Broker(b), Place::Seat(seat), Message::Ask { req, command });
+        self.send(Place::Broker(b), Place::Seat(seat), Message::Request { req, command });
     }
 
     /// The operator's next step.

@@ -7,7 +7,7 @@ use vltava_app::base::mutant::{Mutant, plant};
 
 use crate::{
     jobs, number,
-    plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS},
+    plan::{BAD_DISK_SEEDS, BUFFERING_SEEDS, MANAGED_SEEDS},
     run_all, run_until_found,
 };
 
@@ -51,8 +51,8 @@ const ALL: [(Mutant, u64); 41] = [
     (Mutant::VolumeSyncSkipped, 18),
     (Mutant::JournalUnsynced, 5),
     (Mutant::JournalEmptiedEarly, 2),
-    (Mutant::HeldUncommitted, HOLDING_SEEDS + 2),
-    (Mutant::HeldReleasedEarly, HOLDING_SEEDS + 2),
+    (Mutant::BufferUncommitted, BUFFERING_SEEDS + 2),
+    (Mutant::BufferReleasedEarly, BUFFERING_SEEDS + 2),
     (Mutant::CorruptionSkipped, BAD_DISK_SEEDS + 1),
     (Mutant::TxnIndexTrusted, BAD_DISK_SEEDS + 26),
     (Mutant::ShortReplicaElected, BAD_DISK_SEEDS + 38),
@@ -62,8 +62,8 @@ const ALL: [(Mutant, u64); 41] = [
 const RARE: [Mutant; 10] = [
     Mutant::FlushAfterDeletion,
     Mutant::JournalOutlivesSegment,
-    Mutant::HeldOutlivesSegment,
-    Mutant::HeldUnsynced,
+    Mutant::BufferOutlivesSegment,
+    Mutant::BufferUnsynced,
     Mutant::LoadedUnseen,
     Mutant::LoadUncommitted,
     Mutant::AcceptStaleCoordinator,

@@ -20,7 +20,7 @@ use vltava_app::{
 use crate::{
     broker::{
         follow::Given,
-        machine::Answer,
+        machine::ShardReply,
         txn_serve::{Stable, Wanted, Writer},
     },
     plan::MS,
@@ -109,7 +109,7 @@ pub enum Message {
     /// From a coordinator, or about a marker.
     Called {
         req: u64,
-        answer: Answer,
+        shard_reply: ShardReply,
     },
     /// Without a connection (0) it may come late and twice.
     Mark {
@@ -144,19 +144,19 @@ pub enum Message {
         req: u64,
         result: Result<(), ErrorCode>,
     },
-    /// A leader asks for a safe copy.
+    /// A leader requests a safe copy.
     Sync {
         call: SyncCall,
     },
-    /// The copy is safe. Other results are not sent: the leader asks again.
+    /// The copy is safe. Other results are not sent: the leader retries.
     Synced {
         call: SyncCall,
     },
-    Ask {
+    Request {
         req: u64,
         command: Command,
     },
-    Answer {
+    Response {
         req: u64,
         reply: Reply,
     },
@@ -207,10 +207,10 @@ impl Message {
                 format!("Follow {req} epoch {epoch} {:?}", at.collect::<Vec<_>>())
             }
             Self::Followed { req, given } => {
-                let got = given
+                let actual = given
                     .iter()
                     .map(|g| (g.key.1, g.error, g.high_watermark, g.diverging, g.records.len()));
-                format!("Followed {req} {:?}", got.collect::<Vec<_>>())
+                format!("Followed {req} {:?}", actual.collect::<Vec<_>>())
             }
             Self::Bounds { req, key, leader_epoch } => {
                 format!("Bounds {req} {} epoch {leader_epoch}", key.1)
@@ -224,11 +224,11 @@ impl Message {
             }
             Self::ReadStable { req, key, from } => format!("ReadStable {req} {} {from}", key.1),
             Self::StableBack { req, result } => {
-                let got = result.as_ref().map(|s| (s.bytes.len(), &s.aborted));
-                format!("StableBack {req} {got:?}")
+                let actual = result.as_ref().map(|s| (s.bytes.len(), &s.aborted));
+                format!("StableBack {req} {actual:?}")
             }
             Self::Call { req, wanted, .. } => short(format!("Call {req} {wanted:?}")),
-            Self::Called { req, answer } => short(format!("Called {req} {answer:?}")),
+            Self::Called { req, shard_reply } => short(format!("Called {req} {shard_reply:?}")),
             Self::Mark { req, at, call, .. } => format!("Mark {req} {at:?} {call:?}"),
             Self::ShareFetch { req, key, member, wants, .. } => {
                 format!("ShareFetch {req} {} {member} {wants:?}", key.1)
@@ -242,8 +242,8 @@ impl Message {
             Self::ShareAcked { req, result } => format!("ShareAcked {req} {result:?}"),
             Self::Sync { call } => format!("Sync {:?}", call.replica),
             Self::Synced { call } => format!("Synced {:?}", call.replica),
-            Self::Ask { req, command } => format!("Ask {req} {}", name_of(command)),
-            Self::Answer { req, .. } => format!("Answer {req}"),
+            Self::Request { req, command } => format!("Ask {req} {}", name_of(command)),
+            Self::Response { req, .. } => format!("Answer {req}"),
         }
     }
 }
@@ -272,7 +272,7 @@ pub struct Network {
     /// When what was last sent by a connection arrives.
     arrives: BTreeMap<u64, u64>,
     pub cut: BTreeSet<(Place, Place)>,
-    /// Until when what goes this way is held up.
+    /// Until when traffic in this direction is delayed.
     pub clogged: BTreeMap<(Place, Place), u64>,
     /// Whether loss, duplicates and corruption are over.
     pub healed: bool,

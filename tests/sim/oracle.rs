@@ -37,7 +37,7 @@ pub struct Oracle {
     /// Acknowledged with acks=all.
     pub acked: BTreeMap<Key, BTreeMap<Offset, u64>>,
     pub acked_total: usize,
-    /// Up to where records were asked to be deleted.
+    /// Up to where record deletion was requested.
     pub deleted: BTreeMap<Key, Offset>,
     /// Who led under which epoch.
     pub leaders: BTreeMap<(Key, i32), NodeId>,
@@ -47,17 +47,17 @@ pub struct Oracle {
     pub shares: ShareOracle,
     pub names: Names,
     pub planned: crate::invariants::planned::Planned,
-    /// The last offset of a group that a client was told is committed.
+    /// A group's last offset reported to a client as committed.
     pub floors: BTreeMap<u64, Offset>,
-    /// Ends that producers were told of, and commits of members.
-    pub txns_told: usize,
+    /// Ends reported to producers, and commits of members.
+    pub txns_reported: usize,
     pub commits: usize,
     /// When a reader last made progress with a long backlog.
     pub backlog_read: u64,
 }
 
 impl Oracle {
-    /// A client is told that an offset of a group is committed.
+    /// A client learns that an offset of a group is committed.
     pub fn raise_floor(&mut self, of: u64, offset: Offset) {
         let floor = self.floors.entry(of).or_insert(-1);
         *floor = (*floor).max(offset);
@@ -74,7 +74,7 @@ impl Oracle {
 }
 
 /// One replica after something happened to its broker.
-pub struct Sight {
+pub struct Observation {
     pub key: Key,
     pub slot: Arc<Slot>,
     pub before: Option<Seen>,
@@ -125,18 +125,18 @@ impl World {
             let before = (!added.contains(&key)).then_some(*seen);
             if before != Some(now) {
                 *seen = now;
-                sights.push(Sight { key, slot, before, now });
+                sights.push(Observation { key, slot, before, now });
             }
         }
         for (key, slot, seen) in serving {
             self.check_new_leader(b, key, &slot, seen);
         }
-        for sight in sights {
-            self.check_kept(b, &sight);
-            self.check_leadership(b, &sight);
-            self.check_high_watermark(b, &sight);
-            self.check_isr_has_it(b, &sight);
-            self.compare_committed(b, &sight);
+        for observation in sights {
+            self.check_kept(b, &observation);
+            self.check_leadership(b, &observation);
+            self.check_high_watermark(b, &observation);
+            self.check_isr_has_it(b, &observation);
+            self.compare_committed(b, &observation);
         }
     }
 
@@ -157,10 +157,10 @@ impl World {
     }
 
     /// Whether a broker has its copy under another name, as it has not yet applied an undelete.
-    pub fn is_shelved(&self, b: usize, key: Key) -> bool {
+    pub fn is_trashed(&self, b: usize, key: Key) -> bool {
         match &self.brokers[b].life {
-            Some(life) => life.table.shelf_of(key).is_some(),
-            None => self.brokers[b].shelved.contains(&key),
+            Some(life) => life.table.trash_dir_of(key).is_some(),
+            None => self.brokers[b].trashed.contains(&key),
         }
     }
 

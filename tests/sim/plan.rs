@@ -10,15 +10,15 @@ pub const MS: u64 = 1_000;
 /// A second of simulated time, in microseconds.
 pub const SECOND: u64 = 1_000_000;
 /// From this seed on, up to the next kind, brokers hold appends back. No topic is synced.
-pub const HOLDING_SEEDS: u64 = BAD_DISK_SEEDS / 2;
+pub const BUFFERING_SEEDS: u64 = BAD_DISK_SEEDS / 2;
 /// From this seed on, one broker has a disk that corrupts files.
 pub const BAD_DISK_SEEDS: u64 = 1_000_000_000_000;
 
 /// From this seed on, the cluster manages itself (`management.rs`), and no disk is bad.
 pub const MANAGED_SEEDS: u64 = 2 * BAD_DISK_SEEDS;
 
-pub fn holds_appends(seed: u64) -> bool {
-    (HOLDING_SEEDS..BAD_DISK_SEEDS).contains(&seed)
+pub fn buffers_appends(seed: u64) -> bool {
+    (BUFFERING_SEEDS..BAD_DISK_SEEDS).contains(&seed)
 }
 
 /// Something that goes wrong.
@@ -36,7 +36,7 @@ pub enum Fault {
     OneWayCut,
     /// One place is cut from all others.
     Isolate,
-    /// One direction is held up; what was sent arrives late.
+    /// One direction is delayed; what was sent arrives late.
     Clog,
     /// A disk is full for a while.
     DiskFull,
@@ -50,7 +50,7 @@ pub enum Fault {
     CleanStop,
     /// A producer gives up what is under way and goes on under a new epoch.
     GiveUp,
-    /// The controller is asked for a change: partitions, elections, topics.
+    /// The controller gets a change request: partitions, elections, topics.
     Admin,
     /// The bad disk corrupts files.
     Corrupt,
@@ -136,7 +136,7 @@ impl Plan {
     pub fn of(seed: u64) -> Self {
         let mut r = Seeded::new(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ 0x5157);
         let brokers = 3 + r.below(3);
-        let durable = r.one_in(2) && !holds_appends(seed);
+        let durable = r.one_in(2) && !buffers_appends(seed);
         let min_isr = 1 + r.below(2);
         let min_isr = if std::env::var("RF1").is_ok() { 1 } else { min_isr };
         let factor = if std::env::var("RF1").is_ok() {

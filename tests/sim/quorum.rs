@@ -33,7 +33,7 @@ pub struct Entry {
     pub records: Vec<Record>,
 }
 
-struct Ask {
+struct QueuedCommand {
     from: Place,
     req: u64,
     command: Command,
@@ -43,14 +43,14 @@ struct Flight {
     number: u64,
     epoch: i32,
     entries: Vec<Vec<Record>>,
-    answers: Vec<(Place, u64, Outcome)>,
+    replies: Vec<(Place, u64, Outcome)>,
 }
 
 /// One controller.
 pub struct Seat {
     core: Option<Core>,
     loader: Loader,
-    asked: Vec<Ask>,
+    requested: Vec<QueuedCommand>,
     flight: Option<Flight>,
     term: u64,
     /// How much faster its clock runs than the world's, in millionths.
@@ -73,8 +73,8 @@ pub struct Quorum {
     pub active_since: u64,
     /// The last time at which it had heard no broker for half a session.
     pub all_silent_at: Option<u64>,
-    /// The brokers that have asked to shut down, each with its epoch.
-    pub asked_to_stop: Vec<(i32, i64)>,
+    /// The brokers that have requested shutdown, each with its epoch.
+    pub stop_requests: Vec<(i32, i64)>,
 }
 
 impl Quorum {
@@ -83,7 +83,7 @@ impl Quorum {
         let seat = |rng: &mut Seeded| Seat {
             core: None,
             loader: Loader::default(),
-            asked: Vec::new(),
+            requested: Vec::new(),
             flight: None,
             term: 0,
             drift: if drifts { rng.below(100_000) as i64 - 50_000 } else { 0 },
@@ -98,7 +98,7 @@ impl Quorum {
             next_flight: 0,
             active_since: 0,
             all_silent_at: None,
-            asked_to_stop: Vec::new(),
+            stop_requests: Vec::new(),
         }
     }
 
@@ -168,7 +168,7 @@ impl World {
         s.core = Some(core);
         s.flight = None;
         s.term += 1;
-        s.asked.clear();
+        s.requested.clear();
         let term = s.term;
         self.propose(seat, draft, Vec::new());
         self.at(LOOK_US, Event::Seat { seat, term });
@@ -198,35 +198,35 @@ impl World {
     }
 
     fn lose(&mut self, seat: usize, flight: Flight) {
-        for (to, req, outcome) in flight.answers {
-            self.send(Place::Seat(seat), to, Message::Answer { req, reply: outcome.lost(None) });
+        for (to, req, outcome) in flight.replies {
+            self.send(Place::Seat(seat), to, Message::Response { req, reply: outcome.lost(None) });
         }
     }
 
-    /// A question arrives.
+    /// A request arrives.
     pub fn seat_hears(&mut self, seat: usize, from: Place, message: Message) {
-        let Message::Ask { req, command } = message else { return };
+        let Message::Request { req, command } = message else { return };
         if let (Command::Heartbeat(r), true) = (&command, self.quorum.leader == Some(seat)) {
             self.note_silence();
             let b = usize::try_from(r.broker_id).unwrap();
-            let [last, before] = self.brokers[b].heard_of;
+            let [last, before] = self.brokers[b].heartbeat_times;
             // Of many that come at once the first counts.
             let before = if last + ONE_ROUND < self.now { last } else { before };
             // The delayed heartbeat of an earlier incarnation renews no session.
             let registered = self.quorum.image().brokers().get(self.brokers[b].id);
             if registered.is_none_or(|broker| broker.epoch <= r.broker_epoch) {
-                self.brokers[b].heard_of = [self.now, before];
+                self.brokers[b].heartbeat_times = [self.now, before];
             }
             if r.want_shut_down {
-                self.quorum.asked_to_stop.push((r.broker_id, r.broker_epoch));
+                self.quorum.stop_requests.push((r.broker_id, r.broker_epoch));
             }
             self.oracle.recoveries.hear(self.quorum.epoch, r, self.now);
         }
-        self.quorum.seats[seat].asked.push(Ask { from, req, command });
+        self.quorum.seats[seat].requested.push(QueuedCommand { from, req, command });
         self.round(seat);
     }
 
-    /// Decides what was asked and what is due, unless a proposal is under way.
+    /// Decides what is requested or due, unless a proposal is under way.
     fn round(&mut self, seat: usize) {
         if self.quorum.seats[seat].flight.is_some() {
             return;
@@ -234,32 +234,36 @@ impl World {
         let now = self.seat_now(seat);
         let hint = self.quorum.leader.map(|l| schema::controller_settings(&self.plan, l, 0).node);
         let s = &mut self.quorum.seats[seat];
-        let asked = std::mem::take(&mut s.asked);
+        let asked = std::mem::take(&mut s.requested);
         let mut draft = Draft::new(s.loader.image());
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         match &mut s.core {
             Some(core) => {
                 for ask in asked {
                     let outcome = core.handle(ask.command, &mut draft, now);
-                    answers.push((ask.from, ask.req, outcome));
+                    replies.push((ask.from, ask.req, outcome));
                 }
                 if core.next_deadline() <= now.mono {
                     core.on_deadline(&mut draft, now);
                 }
-                self.propose(seat, draft, answers);
+                self.propose(seat, draft, replies);
             }
             None => {
                 let mut idle = Core::new(schema::controller_settings(&self.plan, seat, 0));
                 for ask in asked {
                     let reply = idle.handle(ask.command, &mut draft, now).lost(hint);
-                    self.send(Place::Seat(seat), ask.from, Message::Answer { req: ask.req, reply });
+                    self.send(
+                        Place::Seat(seat),
+                        ask.from,
+                        Message::Response { req: ask.req, reply },
+                    );
                 }
             }
         }
     }
 
-    fn propose(&mut self, seat: usize, draft: Draft, answers: Vec<(Place, u64, Outcome)>) {
-        if draft.is_empty() && answers.is_empty() {
+    fn propose(&mut self, seat: usize, draft: Draft, replies: Vec<(Place, u64, Outcome)>) {
+        if draft.is_empty() && replies.is_empty() {
             return;
         }
         let size = if self.rng.one_in(4) { 200 } else { usize::MAX };
@@ -269,25 +273,25 @@ impl World {
         if entries.is_empty() {
             // Nothing to commit: what was decided rests on what is committed.
             let image = Arc::clone(s.loader.image());
-            self.answer(seat, answers, &image);
+            self.send_replies(seat, replies, &image);
             return;
         }
         self.quorum.next_flight += 1;
         let number = self.quorum.next_flight;
-        s.flight = Some(Flight { number, epoch, entries, answers });
+        s.flight = Some(Flight { number, epoch, entries, replies });
         let takes = self.between(MS, 10 * MS);
         self.at(takes, Event::Commit { seat, flight: number });
     }
 
-    fn answer(&mut self, seat: usize, answers: Vec<(Place, u64, Outcome)>, image: &Image) {
-        for (to, req, outcome) in answers {
+    fn send_replies(&mut self, seat: usize, replies: Vec<(Place, u64, Outcome)>, image: &Image) {
+        for (to, req, outcome) in replies {
             let reply = outcome.settle(image);
-            // One that was deposed and does not know it tells of its image what was so once: as in
-            // Kafka, where nothing is to be written nobody is asked.
+            // One that was deposed and does not know it replies from its stale image: as in
+            // Kafka, where nothing is to be written nobody is consulted.
             if self.quorum.leader == Some(seat) {
                 self.check_reply(req, &reply);
             }
-            self.send(Place::Seat(seat), to, Message::Answer { req, reply });
+            self.send(Place::Seat(seat), to, Message::Response { req, reply });
         }
     }
 
@@ -314,7 +318,7 @@ impl World {
                 self.violate("index", format!("controller {seat}'s index differs from its image"));
             }
         }
-        self.answer(seat, flight.answers, &image);
+        self.send_replies(seat, flight.replies, &image);
         self.round(seat);
     }
 
@@ -357,7 +361,7 @@ impl World {
         (0..SEATS).any(|s| !self.net.is_cut(Place::Seat(s), to))
     }
 
-    /// The answer to a question that is known not to have been heard.
+    /// The reply to a request that is known not to have arrived.
     pub fn error_of(reply: &Reply) -> i32 {
         match reply {
             Reply::Submit(r) => r.error,

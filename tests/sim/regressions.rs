@@ -2,7 +2,7 @@
 //! tests in `tests/machines`.
 
 use crate::{
-    plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS},
+    plan::{BAD_DISK_SEEDS, BUFFERING_SEEDS, MANAGED_SEEDS},
     run, run_all,
     trace::Detail,
 };
@@ -58,12 +58,12 @@ fn a_bad_disk_that_also_takes_the_evidence() {
 
 #[test]
 fn deleted_records_of_the_last_epoch_do_not_end_a_recovered_log() {
-    assert_holds(HOLDING_SEEDS + 880_210);
+    assert_holds(BUFFERING_SEEDS + 880_210);
 }
 
 #[test]
 fn a_cleaned_segment_that_was_rolled_by_time_survives_a_power_cut() {
-    assert_holds(HOLDING_SEEDS + 880_166);
+    assert_holds(BUFFERING_SEEDS + 880_166);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_broker_starts_with_older_metadata_than_its_log() {
 
 #[test]
 fn the_oracle_knows_share_state_from_offsets_and_the_name_of_a_deleted_topic() {
-    assert_holds(HOLDING_SEEDS + 882_312);
+    assert_holds(BUFFERING_SEEDS + 882_312);
     assert_holds(MANAGED_SEEDS + 882_419);
 }
 
@@ -234,7 +234,7 @@ fn epochs_that_begin_after_a_lost_range_do_not_move_the_log_start() {
 
 #[test]
 fn a_restart_hides_that_a_marker_is_not_replicated() {
-    assert_holds(HOLDING_SEEDS + 1_601_369);
+    assert_holds(BUFFERING_SEEDS + 1_601_369);
 }
 
 #[test]
@@ -254,7 +254,7 @@ fn a_repair_waits_for_the_silent_replica_that_has_the_right_records() {
 
 #[test]
 fn a_follower_is_fenced_and_unfenced_while_its_stopping_leader_proposes_it() {
-    assert_holds(HOLDING_SEEDS + 1_702_312);
+    assert_holds(BUFFERING_SEEDS + 1_702_312);
 }
 
 #[test]
@@ -420,7 +420,7 @@ fn an_emptied_last_leader_wins_a_second_recovery() {
 
 #[test]
 fn an_epoch_of_the_previous_segment_is_valid_under_stale_metadata() {
-    assert_holds(HOLDING_SEEDS + 2_633_726);
+    assert_holds(BUFFERING_SEEDS + 2_633_726);
 }
 
 #[test]

@@ -17,7 +17,7 @@ pub struct Scan {
     pub open: BTreeMap<i64, Vec<(Offset, Rec)>>,
     /// Whether the record at an offset was committed by its transaction.
     pub decided: BTreeMap<Offset, bool>,
-    /// What readers were told of records whose marker was not committed yet.
+    /// What readers learned of records whose marker was not committed yet.
     pub foretold: BTreeMap<Offset, bool>,
     /// The coordinator's epoch in the last marker of each producer.
     epochs: BTreeMap<i64, i32>,
@@ -32,10 +32,10 @@ pub struct Histories {
     pub txns: u64,
     /// In which transaction a value was sent.
     pub txn_of: BTreeMap<u64, u64>,
-    /// Transactions whose producer asked to commit them.
-    pub asked: BTreeMap<u64, bool>,
-    /// What producers were told of the end.
-    pub told: BTreeMap<u64, bool>,
+    /// Transactions whose producer requested a commit.
+    pub requested: BTreeMap<u64, bool>,
+    /// The outcomes reported to producers.
+    pub reported: BTreeMap<u64, bool>,
     /// Values and offsets that were acknowledged in a transaction.
     pub acked: BTreeMap<u64, Vec<(Key, u64)>>,
     pub logs: BTreeMap<Key, Scan>,
@@ -142,25 +142,25 @@ impl Histories {
                 let text = format!("transaction {txn} of producer {producer}: {fates:?}");
                 return Err(("all-or-nothing", text));
             }
-            self.check_told(txn)?;
+            self.check_reported(txn)?;
         }
         Ok(())
     }
 
-    /// A producer is told how its transaction ended.
-    pub fn tell(&mut self, txn: u64, commit: bool) -> Result<(), Wrong> {
-        self.told.insert(txn, commit);
-        self.check_told(txn)
+    /// A producer learns how its transaction ended.
+    pub fn report_end(&mut self, txn: u64, commit: bool) -> Result<(), Wrong> {
+        self.reported.insert(txn, commit);
+        self.check_reported(txn)
     }
 
-    fn check_told(&self, txn: u64) -> Result<(), Wrong> {
+    fn check_reported(&self, txn: u64) -> Result<(), Wrong> {
         let Some(fates) = self.fates.get(&txn) else { return Ok(()) };
-        let told = self.told.get(&txn);
+        let told = self.reported.get(&txn);
         if told.is_some_and(|told| fates.values().any(|f| f != told)) {
             let text = format!("transaction {txn}: told commit={told:?}, but {fates:?}");
             return Err(("outcome", text));
         }
-        let asked = self.asked.get(&txn).copied().unwrap_or(false);
+        let asked = self.requested.get(&txn).copied().unwrap_or(false);
         if !asked && fates.values().any(|f| *f) {
             let text = format!("transaction {txn} is committed, but nobody asked: {fates:?}");
             return Err(("outcome", text));
@@ -181,7 +181,7 @@ impl Histories {
         if let Some(text) = self.hanging() {
             return Err(("hanging", text));
         }
-        for (txn, _) in self.told.iter().filter(|(_, commit)| **commit) {
+        for (txn, _) in self.reported.iter().filter(|(_, commit)| **commit) {
             for (key, value) in self.acked.get(txn).into_iter().flatten() {
                 if self.ends.get(&(*txn, *value)) != Some(&true) {
                     let text = format!("transaction {txn} lacks {value} in {key:?}");

@@ -88,7 +88,7 @@ pub struct Violation {
     pub text: String,
 }
 
-/// What a run that held came to.
+/// The outcome of a run that passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
     pub hash: u64,
@@ -231,7 +231,7 @@ impl World {
                 committed: self.oracle.committed_total(),
                 elections: self.oracle.leaders.len(),
                 faults: self.faults,
-                txns: self.oracle.txns_told,
+                txns: self.oracle.txns_reported,
                 commits: self.oracle.commits,
                 deliveries: self.oracle.shares.deliveries,
                 cleanings: self.oracle.compaction.cleanings,

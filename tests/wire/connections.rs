@@ -22,14 +22,14 @@ use vltava_app::{
     base::ports::{File, FileSlice, Fs as _, OpenMode},
     net::{
         ConnInfo, ConnLimits, ConnectionLimits, ConnectionQuota, Dispatch, Listener,
-        ListenerConfig, ListenerHandle, Memory, NetError, Payer, PeerClient, PeerConfig, Response,
-        Service, Shared, serve_accepted,
+        ListenerConfig, ListenerHandle, Memory, NetError, PeerClient, PeerConfig, QuotaAccount,
+        Response, Service, Shared, serve_accepted,
     },
     os::OsFs,
     wire::Chunk,
 };
 
-/// Answers a frame by its ninth byte: `e` echo, `w` echo once released, `n` nothing, `c` echo and
+/// Handles a frame by its ninth byte: `e` echo, `w` echo once released, `n` nothing, `c` echo and
 /// close, `x` close, `f` the file, `z` many zeros, `p` who the certificate says is there,
 /// `s` echo after a millisecond of work.
 #[derive(Debug)]
@@ -44,13 +44,13 @@ struct Toy {
 #[derive(Debug, Default)]
 struct Bill(AtomicU64);
 
-impl Payer for Bill {
+impl QuotaAccount for Bill {
     fn sending_took(&self, busy: Duration) {
         self.0.fetch_add(u64::try_from(busy.as_nanos()).unwrap(), Ordering::Relaxed);
     }
 }
 
-fn answer(frame: &Bytes, body: Vec<Chunk>) -> Vec<Chunk> {
+fn response_to(frame: &Bytes, body: Vec<Chunk>) -> Vec<Chunk> {
     let len: usize = body.iter().map(Chunk::len).sum();
     let mut head = i32::try_from(4 + len).unwrap().to_be_bytes().to_vec();
     head.extend_from_slice(&frame[4..8]);
@@ -70,7 +70,7 @@ impl Service for Toy {
         *calls += 1;
         let command = frame.get(8).copied().unwrap_or_default();
         _ = self.calls.send(command);
-        let echo = |f: &Bytes| answer(f, vec![Chunk::Bytes(Bytes::copy_from_slice(&f[8..]))]);
+        let echo = |f: &Bytes| response_to(f, vec![Chunk::Bytes(Bytes::copy_from_slice(&f[8..]))]);
         match command {
             b'e' => Dispatch::Ready(echo(&frame).into()),
             b's' => {
@@ -86,19 +86,19 @@ impl Service for Toy {
             }
             b'p' => {
                 let name = conn.principal.to_string();
-                Dispatch::Ready(answer(&frame, vec![Chunk::Bytes(name.into())]).into())
+                Dispatch::Ready(response_to(&frame, vec![Chunk::Bytes(name.into())]).into())
             }
             b'n' => Dispatch::NoResponse,
             b'c' => Dispatch::Ready(Response { close_after: true, ..Response::from(echo(&frame)) }),
             b'f' => {
                 let tail = Chunk::Bytes(Bytes::from_static(b"tail"));
                 let body = vec![Chunk::File(self.file.clone()), tail];
-                Dispatch::Ready(answer(&frame, body).into())
+                Dispatch::Ready(response_to(&frame, body).into())
             }
             b'z' => {
                 let body = vec![Chunk::Bytes(Bytes::from(vec![0; 64 << 20]))];
-                let payer = Some(Arc::clone(&self.bill) as Arc<dyn Payer>);
-                Dispatch::Ready(Response { payer, ..answer(&frame, body).into() })
+                let quota_account = Some(Arc::clone(&self.bill) as Arc<dyn QuotaAccount>);
+                Dispatch::Ready(Response { quota_account, ..response_to(&frame, body).into() })
             }
             _ => Dispatch::Close,
         }
@@ -203,17 +203,17 @@ pub(super) fn chunks(id: i32, body: &[u8]) -> Vec<Chunk> {
 async fn answers_leave_in_request_order() {
     let house = house().await;
     let mut raw = house.raw().await;
-    // In one write: the waiting ones hold back those that are ready.
+    // In one write: the waiting ones block those that are ready.
     let all = [request(1, b"w1"), request(2, b"e2"), request(3, b"n"), request(4, b"w4")].concat();
     let ids = [1, 2, 4, 5];
     raw.write_all(&all).await.unwrap();
     raw.write_all(&request(5, b"e5")).await.unwrap();
     house.release.add_permits(2);
     for id in ids {
-        let mut got = [0; 10];
-        raw.read_exact(&mut got).await.unwrap();
-        assert_eq!(got[4..8], i32::to_be_bytes(id));
-        assert_eq!(got[9], b'0' + u8::try_from(id).unwrap());
+        let mut actual = [0; 10];
+        raw.read_exact(&mut actual).await.unwrap();
+        assert_eq!(actual[4..8], i32::to_be_bytes(id));
+        assert_eq!(actual[9], b'0' + u8::try_from(id).unwrap());
     }
 }
 
@@ -225,8 +225,8 @@ async fn frames_of_every_size_come_back() {
     {
         let mut body = vec![b'e'];
         body.extend((1..*len).map(|i| (i % 251) as u8));
-        let got = peer.call(chunks(id as i32, &body)).await.unwrap();
-        assert!(got[4..] == body, "{len}");
+        let received = peer.call(chunks(id as i32, &body)).await.unwrap();
+        assert!(received[4..] == body, "{len}");
     }
     assert_eq!(house.shared.memory.available_bytes(), 16 << 20);
 }
@@ -246,15 +246,15 @@ async fn close_after_sends_the_answer_and_close_sends_none() {
     let house = house().await;
     let mut raw = house.raw().await;
     raw.write_all(&[request(1, b"c"), request(2, b"e")].concat()).await.unwrap();
-    let mut got = Vec::new();
-    raw.read_to_end(&mut got).await.unwrap();
-    assert_eq!(got, [&5i32.to_be_bytes()[..], &1i32.to_be_bytes(), b"c"].concat());
+    let mut actual = Vec::new();
+    raw.read_to_end(&mut actual).await.unwrap();
+    assert_eq!(actual, [&5i32.to_be_bytes()[..], &1i32.to_be_bytes(), b"c"].concat());
     let mut peer = house.peer().await;
-    let got = peer.call(chunks(1, b"x")).await;
-    assert!(matches!(got, Err(NetError::Broken { .. })), "{got:?}");
+    let actual = peer.call(chunks(1, b"x")).await;
+    assert!(matches!(actual, Err(NetError::Broken { .. })), "{actual:?}");
 }
 
-/// A client of its own thread, with answers in time.
+/// A client of its own thread, with a read timeout.
 fn blocking(house: &House) -> std::net::TcpStream {
     let stream = std::net::TcpStream::connect(house.handle.address()).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -262,12 +262,12 @@ fn blocking(house: &House) -> std::net::TcpStream {
     stream
 }
 
-fn ask(stream: &mut std::net::TcpStream, whole: &[u8]) {
+fn send_frame(stream: &mut std::net::TcpStream, whole: &[u8]) {
     use std::io::{Read as _, Write as _};
     stream.write_all(whole).unwrap();
-    let mut answer = vec![0; whole.len() - 4];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(answer[8..], whole[12..]);
+    let mut response = vec![0; whole.len() - 4];
+    stream.read_exact(&mut response).unwrap();
+    assert_eq!(response[8..], whole[12..]);
 }
 
 #[tokio::test]
@@ -297,13 +297,13 @@ async fn a_prompt_client_leaves_room_for_its_neighbours() {
     let hammer = whole.clone();
     let hammering = tokio::task::spawn_blocking(move || {
         while !ended.load(Ordering::Relaxed) {
-            ask(&mut prompt, &hammer);
+            send_frame(&mut prompt, &hammer);
         }
     });
     let neighbour = tokio::task::spawn_blocking(move || {
         for _ in 0..50 {
             std::thread::sleep(Duration::from_millis(1));
-            ask(&mut other, &whole);
+            send_frame(&mut other, &whole);
         }
     });
     let done = neighbour.await;
@@ -322,15 +322,15 @@ async fn a_prompt_client_may_be_slow_once() {
     let whole = request(1, b"eprompt");
     let slow = tokio::task::spawn_blocking(move || {
         for _ in 0..12 {
-            ask(&mut raw, &whole);
+            send_frame(&mut raw, &whole);
         }
         raw.write_all(&whole[..2]).unwrap();
         // Longer than a connection keeps a buffer into which nothing comes.
         std::thread::sleep(Duration::from_millis(2500));
         raw.write_all(&whole[2..]).unwrap();
-        let mut answer = vec![0; whole.len() - 4];
-        io::Read::read_exact(&mut raw, &mut answer).unwrap();
-        assert_eq!(answer[8..], whole[12..]);
+        let mut response = vec![0; whole.len() - 4];
+        io::Read::read_exact(&mut raw, &mut response).unwrap();
+        assert_eq!(response[8..], whole[12..]);
     });
     slow.await.unwrap();
 }
@@ -389,7 +389,7 @@ async fn answers_in_flight_are_limited() {
     for _ in 0..3 {
         assert_eq!(house.calls.recv().await, Some(b'w'));
     }
-    // Each answer makes room for one more frame, and for no other.
+    // Each response makes room for exactly one more frame.
     for id in 0..10 {
         tokio::task::yield_now().await;
         assert!(house.calls.is_empty(), "after {id}");
@@ -413,8 +413,8 @@ async fn check_file(file: Arc<dyn File>, content: &[u8]) {
         peer.send(chunks(id, b"f")).await.unwrap();
     }
     for _ in 0..3 {
-        let got = peer.receive().await.unwrap();
-        let (body, tail) = got[4..].split_at(content.len() - 13);
+        let received = peer.receive().await.unwrap();
+        let (body, tail) = received[4..].split_at(content.len() - 13);
         assert!(body == &content[13..]);
         assert_eq!(tail, b"tail");
     }
@@ -442,18 +442,18 @@ async fn a_file_that_shrank_closes_the_connection() {
     file.write_all_at(&[&[1; 100]], 0).unwrap();
     let slice = FileSlice { file, pos: 0, len: 101 };
     let house = house_with(slice, ConnectionLimits::default(), ConnLimits::default()).await;
-    let got = house.peer().await.call(chunks(1, b"f")).await;
-    assert!(matches!(got, Err(NetError::Broken { .. })), "{got:?}");
+    let received = house.peer().await.call(chunks(1, b"f")).await;
+    assert!(matches!(received, Err(NetError::Broken { .. })), "{received:?}");
 }
 
 #[tokio::test]
 async fn who_pays_is_told_how_long_sending_takes() {
     let house = house().await;
     let mut peer = house.peer().await;
-    let mut ask = async |body| peer.call(vec![Chunk::Bytes(request(1, body).into())]).await;
-    ask(b"e").await.unwrap();
+    let mut send = async |body| peer.call(vec![Chunk::Bytes(request(1, body).into())]).await;
+    send(b"e").await.unwrap();
     assert_eq!(house.bill.0.load(Ordering::Relaxed), 0);
-    ask(b"z").await.unwrap();
+    send(b"z").await.unwrap();
     let took = Duration::from_nanos(house.bill.0.load(Ordering::Relaxed));
     assert!(took > Duration::from_millis(1), "64 MiB: {took:?}");
 }
@@ -560,8 +560,8 @@ async fn connections_that_another_accepted_are_served_and_ended() {
     let config = ListenerConfig::new("CONTROLLER", "", 0);
     let handle = serve_accepted(config, address, accepted, Arc::new(toy), shared.clone());
     assert_eq!(handle.address(), address);
-    let terms = PeerConfig::new();
-    let mut kafka = PeerClient::connect("127.0.0.1", address.port(), &terms).await.unwrap();
+    let opts = PeerConfig::new();
+    let mut kafka = PeerClient::connect("127.0.0.1", address.port(), &opts).await.unwrap();
     let (stream, peer) = socket.accept().await.unwrap();
     to.send((stream.into(), peer)).await.unwrap();
     kafka.call(chunks(1, b"e")).await.unwrap();
@@ -574,8 +574,8 @@ async fn connections_that_another_accepted_are_served_and_ended() {
 async fn an_address_in_use_is_named() {
     let house = house().await;
     let port = house.handle.address().port();
-    let got = Listener::bind(ListenerConfig::new("TWO", "127.0.0.1", port)).await;
-    let text = got.unwrap_err().to_string();
+    let received = Listener::bind(ListenerConfig::new("TWO", "127.0.0.1", port)).await;
+    let text = received.unwrap_err().to_string();
     assert!(text.contains("TWO") && text.contains(&format!("127.0.0.1:{port}")), "{text}");
     let mut odd = ListenerConfig::new("ODD", "127.0.0.1", 0);
     odd.congestion_control = Some("no-such-thing".to_owned());

@@ -73,13 +73,13 @@ async fn frames_and_files_of_every_size_come_back() {
         for (id, len) in sizes.iter().enumerate() {
             let mut body = vec![b'e'];
             body.extend((1..*len).map(|i| (i % 251) as u8));
-            let got = peer.call(chunks(id as i32, &body)).await.unwrap();
-            assert!(got[4..] == body, "{len}");
+            let received = peer.call(chunks(id as i32, &body)).await.unwrap();
+            assert!(received[4..] == body, "{len}");
         }
-        let got = peer.call(chunks(11, b"f")).await.unwrap();
-        let (sent, tail) = got[4..].split_at(records.len() - 7);
+        let received = peer.call(chunks(11, b"f")).await.unwrap();
+        let (sent, tail) = received[4..].split_at(records.len() - 7);
         assert!(*sent == records[5..records.len() - 2] && tail == b"tail");
-        // The answers to several requests at once, in their order.
+        // The responses to several requests at once, in order.
         for id in 0..50 {
             peer.send(chunks(id, if id % 7 == 0 { b"f" } else { b"e" })).await.unwrap();
         }
@@ -94,7 +94,7 @@ async fn frames_and_files_of_every_size_come_back() {
 async fn a_certificate_says_who_is_there() {
     let (ca, other) = (Authority::new("ca"), Authority::new("other"));
     let (node, alice) = (ca.sign("node", &["localhost"]), ca.sign("alice", &[]));
-    let asks = |auth: &'static str, rules: &'static str| {
+    let requests = |auth: &'static str, rules: &'static str| {
         let mut keys = own(&node).to_vec();
         keys.push(("ssl.truststore.certificates", &ca.pem));
         keys.extend([("ssl.client.auth", auth), ("ssl.principal.mapping.rules", rules)]);
@@ -104,11 +104,12 @@ async fn a_certificate_says_who_is_there() {
     let as_alice = [&own(&alice)[..], &[trusted]].concat();
     let name = async |house: &House, keys: &[(&str, &str)]| {
         let mut peer = dial(house, keys).await.ok()?;
-        // A server that asks for a certificate refuses only after a client thinks that it is in.
-        let got = peer.call(chunks(1, b"p")).await.ok()?;
-        Some(String::from_utf8(got[4..].to_vec()).unwrap())
+        // A server that requires a certificate rejects only after a client thinks that it is in.
+        let received = peer.call(chunks(1, b"p")).await.ok()?;
+        Some(String::from_utf8(received[4..].to_vec()).unwrap())
     };
-    let required = house(&asks("required", "RULE:^O=Test,CN=(.*)$/$1/U,DEFAULT"), nothing()).await;
+    let required =
+        house(&requests("required", "RULE:^O=Test,CN=(.*)$/$1/U,DEFAULT"), nothing()).await;
     assert_eq!(name(&required, &as_alice).await.as_deref(), Some("User:ALICE"));
     assert_eq!(name(&required, &[trusted]).await, None);
     let foreign = other.sign("alice", &[]);
@@ -118,13 +119,13 @@ async fn a_certificate_says_who_is_there() {
     let expired = [&own(&expired)[..], &[trusted]].concat();
     assert_eq!(name(&required, &expired).await, None);
 
-    let requested = house(&asks("requested", "DEFAULT"), nothing()).await;
+    let requested = house(&requests("requested", "DEFAULT"), nothing()).await;
     assert_eq!(name(&requested, &as_alice).await.as_deref(), Some("User:O=Test,CN=alice"));
     assert_eq!(name(&requested, &[trusted]).await.as_deref(), Some("User:ANONYMOUS"));
     assert_eq!(name(&requested, &foreign).await, None);
-    let none = house(&asks("none", "DEFAULT"), nothing()).await;
+    let none = house(&requests("none", "DEFAULT"), nothing()).await;
     assert_eq!(name(&none, &as_alice).await.as_deref(), Some("User:ANONYMOUS"));
-    let strict = house(&asks("required", "RULE:^CN=bob$/bob/"), nothing()).await;
+    let strict = house(&requests("required", "RULE:^CN=bob$/bob/"), nothing()).await;
     assert_eq!(name(&strict, &as_alice).await, None, "no rule fits");
 }
 
@@ -164,17 +165,17 @@ async fn whoever_does_not_speak_tls_holds_nobody_up() {
 
     let mut plain = TcpStream::connect(address).await.unwrap();
     plain.write_all(&request(1, b"e")).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // An alert at most.
-    let read = timeout(Duration::from_secs(10), plain.read_to_end(&mut answer)).await.unwrap();
-    assert!(read.is_err_and(|e| e.kind() == io::ErrorKind::ConnectionReset) || answer.len() < 10);
+    let read = timeout(Duration::from_secs(10), plain.read_to_end(&mut response)).await.unwrap();
+    assert!(read.is_err_and(|e| e.kind() == io::ErrorKind::ConnectionReset) || response.len() < 10);
 
     let gone = timeout(Duration::from_secs(10), house.handle.stop(Duration::from_secs(5)));
     gone.await.expect("handshakes end with the listener");
     assert!(peer.call(chunks(2, b"e")).await.is_err());
 }
 
-/// Whoever gives up a connection for now, as clients of gRPC do, keeps no turn of others.
+/// Whoever gives up a connection for now, as gRPC clients do, keeps no permit from others.
 #[tokio::test]
 async fn handshakes_that_are_left_alone_hold_nobody_up() {
     let ca = Authority::new("ca");

@@ -73,8 +73,8 @@ fn batches_of_kafka_are_read_and_accepted() {
         assert_eq!(header.codec(), codec.id());
         assert_eq!((header.producer_id, header.producer_epoch), (5, 1));
         assert_eq!((header.base_sequence, header.last_sequence()), (i32::MAX - 1, 0));
-        let got = validate(&batch, &Rules::default(), CONTEXT, &mut Scratch::default()).unwrap();
-        assert_eq!((got.batch, got.max_timestamp), (batch, 2000));
+        let actual = validate(&batch, &Rules::default(), CONTEXT, &mut Scratch::default()).unwrap();
+        assert_eq!((actual.batch, actual.max_timestamp), (batch, 2000));
     }
 }
 
@@ -135,9 +135,9 @@ proptest! {
         prop_assert!(read(&ours) == records);
         let their: Vec<_> = records.iter().enumerate().map(|(i, r)| record_of_theirs(i, r)).collect();
         let decoded = RecordBatchDecoder::decode(&mut ours).unwrap().records;
-        for (got, want) in decoded.iter().zip(&their) {
+        for (actual, want) in decoded.iter().zip(&their) {
             let want_key = (want.timestamp, &want.key, &want.value, &want.headers, want.offset);
-            prop_assert_eq!((got.timestamp, &got.key, &got.value, &got.headers, got.offset), want_key);
+            prop_assert_eq!((actual.timestamp, &actual.key, &actual.value, &actual.headers, actual.offset), want_key);
         }
         prop_assert_eq!(decoded.len(), their.len());
         // One sequence run a batch: theirs splits where the sequence wraps.
@@ -167,11 +167,11 @@ proptest! {
             let crc = vltava_app::record::batch::crc32c(&bytes[21..]).to_be_bytes();
             bytes[17..21].copy_from_slice(&crc);
         }
-        let rules = Rules { inflated_bytes_max: 1 << 20, ..Rules::default() };
+        let rules = Rules { decompressed_bytes_max: 1 << 20, ..Rules::default() };
         let mut scratch = Scratch::default();
-        if let Ok(got) = validate(&bytes.into(), &rules, CONTEXT, &mut scratch) {
-            let again = validate(&got.batch, &rules, CONTEXT, &mut scratch);
-            prop_assert_eq!(again, Ok(got));
+        if let Ok(actual) = validate(&bytes.into(), &rules, CONTEXT, &mut scratch) {
+            let again = validate(&actual.batch, &rules, CONTEXT, &mut scratch);
+            prop_assert_eq!(again, Ok(actual));
         }
     }
 }

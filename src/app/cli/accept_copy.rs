@@ -1,5 +1,5 @@
 //! `vltava storage accept-copy`: declares a stopped node's files a copy of a running node, where the
-//! node cannot tell that itself, and gives up what the copy lacks.
+//! node cannot detect that itself, and gives up what the copy lacks.
 
 use std::{
     ops::Range,
@@ -18,7 +18,7 @@ use crate::{
     config::{ServerConfig, meta_properties::META_PROPERTIES},
     log::{
         FileCache, LogDir, LogError,
-        dir::{Opener, held},
+        dir::{Opener, buffered},
         integrity::{Accepted, accept_offline},
     },
     node::loading::elsewhere,
@@ -46,9 +46,9 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     let (has_metadata, cache) = prepare_stopped(&*fs, &config)?;
     let fs = if a.dry_run { begin_dry_run(fs)? } else { fs };
-    let was_holding = config.log_dirs.iter().any(|dir| held::has_ring_file(&*fs, dir));
+    let was_buffering = config.log_dirs.iter().any(|dir| buffered::has_ring_file(&*fs, dir));
     let dirs = lock_all(&fs, &config, &cache)?;
-    if was_holding {
+    if was_buffering {
         _ = print(
             "Held-back appends: restored those that are intact and fit their segments, and gave up \
              any others. Their offsets are not known\n",

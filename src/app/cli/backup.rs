@@ -92,7 +92,7 @@ fn describe_broker(id: i32, state: Option<&TierResponse>) -> Value {
 /// What the brokers say. One that does not respond is a problem: it may be the one that knows.
 async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<Report, String> {
     let (mut report, mut all) = (Report::default(), Vec::new());
-    let mut states: Vec<_> = watch::ask_each(admin, action::PROBE).await?.collect().await;
+    let mut states: Vec<_> = watch::call_each(admin, action::PROBE).await?.collect().await;
     states.sort_by_key(|(broker, _)| broker.broker_id);
     data["brokers"] = states
         .iter()
@@ -130,7 +130,7 @@ async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<R
     }
     report.problems.dedup();
 
-    let status = Status::most_telling(all);
+    let status = Status::most_informative(all);
     data["restoringPartitions"] = status.loading.into();
     report.lines = status.notes;
     report.problems.extend(status.problems);
@@ -141,7 +141,7 @@ async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<R
 }
 
 async fn enable(admin: &mut Admin) -> Result<Report, String> {
-    let states = watch::ask_each(admin, action::STATUS).await?.map(|(_, state)| state);
+    let states = watch::call_each(admin, action::STATUS).await?.map(|(_, state)| state);
     let is_off =
         |state: &Result<TierResponse, _>| state.as_ref().is_ok_and(|s| s.backup_age_ms < 0);
     if states.collect::<Vec<_>>().await.iter().all(is_off) {

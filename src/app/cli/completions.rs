@@ -1,4 +1,4 @@
-//! `vltava completions`. clap writes a script for the options, and a hook in it asks the binary for
+//! `vltava completions`. clap writes a script for the options, and its hook queries the binary for
 //! the names that only a cluster knows.
 
 use std::process::ExitCode;

@@ -1,6 +1,6 @@
 //! `vltava container`: what an image starts. Configures the node by variables and mounted files as
 //! Kafka's images do, formats its directories at the first start, and runs it in this process.
-//! `--check` asks the node of this container whether it is well.
+//! `--check` queries the health of this container's node.
 
 use std::{
     fs::{self, OpenOptions},
@@ -65,7 +65,7 @@ pub(super) struct Arguments {
     strimzi: bool,
 }
 
-/// What the arguments ask for.
+/// What the arguments request.
 pub(super) enum Action<'a> {
     /// With the file of `--edited-config`.
     Start(Option<&'a str>),
@@ -113,7 +113,7 @@ fn with_config<T>(
 
 fn check() -> Result<(), String> {
     let Some(Invocation { start, environment, directory }) = container_node::find() else {
-        return with_config(None, |_, config, _| health_check::ask(&config));
+        return with_config(None, |_, config, _| health_check::probe(&config));
     };
     // The node's paths may be relative.
     std::env::set_current_dir(&directory).map_err(|e| format!("{}: {e}", directory.display()))?;
@@ -127,7 +127,7 @@ fn check() -> Result<(), String> {
             ..host_sources()
         })?,
     };
-    health_check::ask(&config)
+    health_check::probe(&config)
 }
 
 fn read_config(path: impl AsRef<Path>) -> Result<String, String> {

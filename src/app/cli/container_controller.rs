@@ -1,4 +1,4 @@
-//! The controller listener that the image adds to a single node. The user did not ask for it, so it
+//! The controller listener that the image adds to a single node. The user did not request it, so it
 //! must not be a way around the security of the other listeners.
 
 use crate::{

@@ -10,7 +10,7 @@ use crate::{
     tools::releases::{name_and_level, of_level, release},
 };
 
-/// What was asked of `format`.
+/// What was requested of `format`.
 #[derive(Debug, Default)]
 pub(super) struct Wanted<'a> {
     /// `--release-version`.
@@ -180,8 +180,8 @@ mod tests {
                 "because it depends on metadata.version level 23",
             ),
         ] {
-            let got = format_with(release, &[feature], dynamic).unwrap_err();
-            assert!(got.contains(text), "{feature}: {got}");
+            let actual = format_with(release, &[feature], dynamic).unwrap_err();
+            assert!(actual.contains(text), "{feature}: {actual}");
         }
     }
 }

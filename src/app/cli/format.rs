@@ -196,11 +196,11 @@ pub(super) fn run(f: &Formatting<'_>) -> Result<(), String> {
             f.version.name
         ));
         write(&dir, kind, id, &records, f).map_err(|e| {
-            let cure = match e.kind() {
+            let fix = match e.kind() {
                 io::ErrorKind::PermissionDenied => "; this user needs write permission there",
                 _ => "",
             };
-            format!("Error while formatting {}: {e}{cure}", dir.display())
+            format!("Error while formatting {}: {e}{fix}", dir.display())
         })?;
     }
     Ok(())
@@ -341,8 +341,8 @@ mod tests {
                 "Node id 1 was specified more than once.",
             ),
         ] {
-            let got = parse(text).unwrap_err();
-            assert!(got.contains(rule), "{text}: {got}");
+            let actual = parse(text).unwrap_err();
+            assert!(actual.contains(rule), "{text}: {actual}");
         }
     }
 }

@@ -114,10 +114,10 @@ fn each_line(path: &Path, mut take: impl FnMut(&str) -> Result<(), String>) -> R
     let mut lines = Lines { file, pos: 0, buffer: Vec::new(), begin: 0, number: 0 };
     loop {
         let number = lines.number + 1;
-        let told = |e: String| format!("{}:{number}: {e}", path.display());
-        match lines.next().map_err(told)? {
+        let describe = |e: String| format!("{}:{number}: {e}", path.display());
+        match lines.next().map_err(describe)? {
             None => return Ok(()),
-            Some(line) => take(line).map_err(told)?,
+            Some(line) => take(line).map_err(describe)?,
         }
     }
 }

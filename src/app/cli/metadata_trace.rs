@@ -23,34 +23,34 @@ const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// # Errors
 /// One line: the directory cannot be read, or its log does not begin with the cluster.
 pub(super) fn events(dir: &Path) -> Result<String, String> {
-    let told = |e: &dyn std::fmt::Display| format!("{}: {e}", dir.display());
-    let entries = OsFs.read_dir(dir).map_err(|e| told(&e))?;
+    let describe = |e: &dyn std::fmt::Display| format!("{}: {e}", dir.display());
+    let entries = OsFs.read_dir(dir).map_err(|e| describe(&e))?;
     let mut names: Vec<_> = entries.into_iter().map(|e| e.name).collect();
     names.retain(|n| n.ends_with(".log"));
     names.sort_unstable();
     let (mut loader, mut out) = (Loader::default(), String::new());
     let mut next = 0;
     for name in names {
-        let bytes = OsFs.read(&dir.join(&name), SEGMENT_BYTES_MAX).map_err(|e| told(&e))?;
+        let bytes = OsFs.read(&dir.join(&name), SEGMENT_BYTES_MAX).map_err(|e| describe(&e))?;
         for entry in batch::batches(&bytes) {
             let Ok((header, entry)) = entry else { break };
             if header.base_offset != next {
                 let at = header.base_offset;
-                return Err(told(&format!("found offset {at}, expected {next}")));
+                return Err(describe(&format!("found offset {at}, expected {next}")));
             }
             next = header.last_offset() + 1;
             let done = if header.is_control() {
-                tell_voters(&header, entry, &mut out)
+                write_voters(&header, entry, &mut out)
             } else {
                 replay(&mut loader, &header, entry, &mut out)
             };
-            done.map_err(|e| told(&e))?;
+            done.map_err(|e| describe(&e))?;
         }
     }
     Ok(out)
 }
 
-fn tell_voters(header: &BatchHeader, entry: &[u8], out: &mut String) -> Result<(), String> {
+fn write_voters(header: &BatchHeader, entry: &[u8], out: &mut String) -> Result<(), String> {
     let voters = voters_named(&Bytes::copy_from_slice(entry)).map_err(|e| e.to_string())?;
     if let Some(voters) = voters {
         let one = |(id, directory): &(NodeId, Uuid)| format!(r#""{id} on {directory}""#);
@@ -74,12 +74,12 @@ fn replay(
     let update = loader.load_batch(at, &records).map_err(|e| e.to_string())?;
     let Some(update) = update else { return Ok(()) };
     for diff in update.delta.changed_partitions() {
-        tell(&diff, out);
+        write_diff(&diff, out);
     }
     Ok(())
 }
 
-fn tell(diff: &PartitionDiff<'_>, out: &mut String) {
+fn write_diff(diff: &PartitionDiff<'_>, out: &mut String) {
     let Some(now) = diff.new else { return };
     let ids =
         |nodes: &[NodeId]| nodes.iter().map(|n| n.0.to_string()).collect::<Vec<_>>().join(",");

@@ -55,8 +55,8 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     // The internal commands are not in the tree, because clap completes even hidden ones.
     match &words[..] {
         [_, hook, line @ ..] if hook == completions::HOOK => completions::names(line),
-        [_, command, flag, rest @ ..] if command == "dev" && flag == dev::janitor::FLAG => {
-            dev::janitor::run(rest.first().map(AsRef::as_ref))
+        [_, command, flag, rest @ ..] if command == "dev" && flag == dev::reaper::FLAG => {
+            dev::reaper::run(rest.first().map(AsRef::as_ref))
         }
         _ => line::parse(&words).map_or_else(|code| code, |(command, words)| command.run(&words)),
     }

@@ -107,8 +107,8 @@ mod tests {
             ("SCRAM-SHA-256=[name=a,password=s3cret,role=x]", "configurations: role"),
             ("SCRAM-SHA-256=[name=a,password=x,s3cret]", "No equals sign"),
         ] {
-            let told = of(text).unwrap_err();
-            assert!(told.contains(why) && !told.contains("s3cret"), "{text}: {told}");
+            let error = of(text).unwrap_err();
+            assert!(error.contains(why) && !error.contains("s3cret"), "{text}: {error}");
         }
     }
 }

@@ -143,7 +143,7 @@ fn scrub_directory(
     let (began, mut progress, mut total) = (clock.now(), Progress::new(true), 0_u64);
     let mut pace = |tp: &TopicPartition, bytes: u64| {
         total += bytes;
-        progress.tell(|| format!("Scrubbed {} MiB of {path}; at {tp}", total >> 20));
+        progress.show(|| format!("Scrubbed {} MiB of {path}; at {tp}", total >> 20));
         if let Some(rate) = scope.max_bytes_per_second {
             let due = Duration::from_millis(total.saturating_mul(1000) / rate.unsigned_abs());
             std::thread::sleep(due.saturating_sub(clock.now().mono.since(began.mono)));

@@ -25,7 +25,7 @@ use crate::{
 /// A locked or unwritable directory, or a port in use, ends a daemon in this time.
 const EARLY_EXIT_WITHIN: Duration = Duration::from_secs(1);
 
-/// Told to the process that becomes the daemon; not for people.
+/// Passed to the process that becomes the daemon; not for people.
 pub(super) const DETACHED: &str = "--detached";
 /// Followed by the id of the process with which this one dies; not for people either.
 pub(super) const PARENT: &str = "--parent=";
@@ -94,13 +94,13 @@ pub(super) fn serve(
     ready: impl FnOnce(),
 ) -> ExitCode {
     // A log in a file may be watched by nobody.
-    let told_elsewhere = config.logging.file.is_some();
+    let logs_to_file = config.logging.file.is_some();
     match node::run(config, warnings, agent, ready) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             let text = with_causes(&e);
             tracing::error!("Stopping because of an error: {text}");
-            if told_elsewhere {
+            if logs_to_file {
                 return fail(&text);
             }
             ExitCode::FAILURE

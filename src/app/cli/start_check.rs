@@ -108,7 +108,7 @@ fn is_dynamic_controller(config: &ServerConfig) -> bool {
     config.voters.is_empty() && config.roles.controller
 }
 
-/// Both ways to format a controller of a dynamic quorum. Nothing on an empty disk tells which one
+/// Both ways to format a controller of a dynamic quorum. Nothing on an empty disk shows which one
 /// applies, and `-s` in an existing cluster would create a separate quorum.
 fn dynamic_quorum_hint(config: &ServerConfig, file: &Path) -> String {
     let new_id = format!("$({} random-uuid)", storage_tool());

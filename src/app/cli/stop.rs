@@ -1,4 +1,4 @@
-//! `kafka-server-stop`: tells the running servers of this user (as root, of any) to stop, all of them
+//! `kafka-server-stop`: stops the running servers of this user (as root, of any), all of them
 //! or those of a node id or role, which is read from the file that each was started with.
 
 use std::{path::Path, process::ExitCode};

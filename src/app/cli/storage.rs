@@ -161,11 +161,11 @@ pub(super) fn format_for(
     cluster_id: &str,
     words: &[String],
 ) -> Result<(), String> {
-    format_telling(config, cluster_id, words, |text| _ = print(text))
+    format_with_output(config, cluster_id, words, |text| _ = print(text))
 }
 
 /// As [`format_for`], with `say` in place of standard output.
-pub(super) fn format_telling(
+pub(super) fn format_with_output(
     config: &ServerConfig,
     cluster_id: &str,
     words: &[String],
@@ -187,7 +187,7 @@ fn load_and_format(a: &Format) -> Result<(), String> {
 
 fn format_directories(config: &ServerConfig, a: &Format, say: fn(&str)) -> Result<(), String> {
     let dynamic = config.voters.is_empty();
-    // Where controller.quorum.voters names this node alone, --standalone asks for what it says.
+    // Where controller.quorum.voters names this node alone, --standalone requests the same.
     let alone = a.quorum.standalone && matches!(&config.voters[..], [v] if v.id == config.node_id);
     if !dynamic && !alone && (a.quorum.standalone || a.quorum.initial_controllers.is_some()) {
         return Err("You cannot specify controller.quorum.voters and format the node with \

@@ -32,7 +32,7 @@ impl AsRef<[u8]> for Counted {
 }
 
 impl Bodies {
-    /// Reads `body` once `user` has room for it. `None` if it is incomplete or too large.
+    /// Reads `body` once `user` has capacity for it. `None` if it is incomplete or too large.
     pub(super) async fn read(&self, user: &Principal, body: Body) -> Option<Bytes> {
         let announced = body.size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
         let bytes_max = announced.unwrap_or(usize::MAX).min(BODY_BYTES_MAX);

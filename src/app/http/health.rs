@@ -23,7 +23,7 @@ use crate::{
     sched::threads,
 };
 
-/// What `/healthz` can be asked for.
+/// The checks that `/healthz` offers.
 pub(super) const CHECKS: [&str; 4] = ["quorum", "isr", "disk", "integrity"];
 /// So many partitions or files are named at most.
 const NAMED_MAX: usize = 5;
@@ -209,8 +209,8 @@ fn quorum(subject: &Subject) -> Check {
     }
     if let Some(quorum) = subject.quorum.get() {
         let seen = QuorumDescription { leader: subject.leader(), ..quorum.describe() };
-        let patience_ms = i64::try_from(subject.silence_max().as_millis()).unwrap_or(i64::MAX);
-        return voters(subject.settings.node_id, &seen, subject.now().wall_ms, patience_ms);
+        let timeout_ms = i64::try_from(subject.silence_max().as_millis()).unwrap_or(i64::MAX);
+        return voters(subject.settings.node_id, &seen, subject.now().wall_ms, timeout_ms);
     }
     if let Some((leader, silent)) = subject.leader().zip(subject.controller_silence()) {
         let seconds = silent.as_secs();
@@ -230,9 +230,9 @@ fn quorum(subject: &Subject) -> Check {
     }
 }
 
-/// Whether all voters follow, as controller `own` sees it. One that was not heard of for `patience_ms`
+/// Whether all voters follow, as controller `own` sees it. One that was not heard of for `timeout_ms`
 /// does not.
-fn voters(own: NodeId, seen: &QuorumDescription, now_ms: i64, patience_ms: i64) -> Check {
+fn voters(own: NodeId, seen: &QuorumDescription, now_ms: i64, timeout_ms: i64) -> Check {
     const NAME: &str = "quorum";
     let all = list(seen.voters.iter().map(|v| v.id.0));
     let Some(leader) = seen.leader else {
@@ -250,7 +250,7 @@ fn voters(own: NodeId, seen: &QuorumDescription, now_ms: i64, patience_ms: i64) 
         );
     }
     let silent =
-        seen.voters.iter().filter(|v| v.id != own && now_ms - v.last_fetch_ms > patience_ms);
+        seen.voters.iter().filter(|v| v.id != own && now_ms - v.last_fetch_ms > timeout_ms);
     let silent: BTreeSet<_> = silent.map(|v| v.id.0).collect();
     if silent.is_empty() {
         return Check::well(
@@ -319,7 +319,7 @@ fn replicas(image: &Image) -> Check {
     Check::bad(NAME, causes.join("; "), next)
 }
 
-/// Whether all directories can be used, and have room.
+/// Whether all directories can be used, and have free space.
 fn disk(subject: &Subject) -> Check {
     const NAME: &str = "disk";
     const REPLACE: &str =
@@ -430,7 +430,7 @@ mod tests {
         quorum::ReplicaDescription,
     };
 
-    fn seen(leader: Option<i32>, heard_ms: &[(i32, i64)]) -> QuorumDescription {
+    fn seen(leader: Option<i32>, contact_ms: &[(i32, i64)]) -> QuorumDescription {
         let voter = |(id, last_fetch_ms): &(i32, i64)| ReplicaDescription {
             id: NodeId(*id),
             directory_id: Uuid::ZERO,
@@ -442,7 +442,7 @@ mod tests {
             leader: leader.map(NodeId),
             epoch: 4,
             high_watermark: 9,
-            voters: heard_ms.iter().map(voter).collect(),
+            voters: contact_ms.iter().map(voter).collect(),
             observers: Vec::new(),
             endpoints: Vec::new(),
             dynamic: false,
@@ -452,7 +452,8 @@ mod tests {
 
     #[test]
     fn a_quorum_is_well_when_all_voters_follow() {
-        let check = |leader, heard: &[_]| voters(NodeId(1), &seen(leader, heard), 10_000, 4000);
+        let check =
+            |leader, contacts: &[_]| voters(NodeId(1), &seen(leader, contacts), 10_000, 4000);
         assert!(check(Some(1), &[(1, 10_000), (2, 9000), (3, 6000)]).is_well());
         let two = check(Some(1), &[(1, 10_000), (2, 9000), (3, 5000)]);
         assert!(

@@ -1,4 +1,4 @@
-//! The socket, and the terms of its connections: small requests that are soon answered. Their number
+//! The socket, and its connection limits: small requests, quick responses. The connection count
 //! is limited; one more ends the one that has been there longest, so that silent ones keep nobody out.
 
 use std::{
@@ -31,7 +31,7 @@ use crate::{
     base::Principal,
     net::{
         Listener, ListenerConfig, NetError, Stream,
-        handshake::{accept_or_tell, revocation},
+        handshake::{accept_or_log, revocation},
     },
     security::tls::Server,
 };
@@ -42,8 +42,8 @@ const KEY: &str = "vltava.http.listener";
 const CONNECTIONS_MAX: usize = 32;
 /// A request has to be here within this time.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
-/// And its answer taken within this, or the next chunk of a download.
-const ANSWER_TIME: Duration = Duration::from_secs(30);
+/// And its response read within this, or the next chunk of a download.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest request, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// A kept connection ends after this, so that an expired certificate or a removed CA stops working.
@@ -61,7 +61,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Keeps the connection open for another [`ANSWER_TIME`].
+    /// Keeps the connection open for another [`WRITE_TIMEOUT`].
     pub(super) fn note_progress(&self) {
         self.has_progressed.store(true, Ordering::Relaxed);
     }
@@ -77,7 +77,7 @@ pub async fn bind(host: &str, port: u16) -> Result<Bound, NetError> {
 
 /// What differs between listeners.
 #[derive(Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct ListenerOptions {
     pub(super) connections_max: usize,
     /// How long an idle connection stays open; `None` for one request each.
     pub(super) keep_alive: Option<Duration>,
@@ -117,22 +117,31 @@ impl Bound {
         self.address
     }
 
-    /// Answers by `routes`, in tasks of the current runtime.
+    /// Serves `routes`, in tasks of the current runtime.
     pub(super) fn serve_routes(self, routes: Router, tls: Option<Arc<Server>>) -> HttpListener {
-        self.serve_with(routes, tls, Terms { connections_max: CONNECTIONS_MAX, keep_alive: None })
+        self.serve_with(
+            routes,
+            tls,
+            ListenerOptions { connections_max: CONNECTIONS_MAX, keep_alive: None },
+        )
     }
 
     pub(super) fn serve_with(
         self,
         routes: Router,
         tls: Option<Arc<Server>>,
-        terms: Terms,
+        opts: ListenerOptions,
     ) -> HttpListener {
-        HttpListener { tasks: JoinSet::new() }.beside(accept(self.socket, routes, tls, terms))
+        HttpListener { tasks: JoinSet::new() }.beside(accept(self.socket, routes, tls, opts))
     }
 }
 
-async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>, terms: Terms) {
+async fn accept(
+    socket: TcpListener,
+    routes: Router,
+    tls: Option<Arc<Server>>,
+    opts: ListenerOptions,
+) {
     // Otherwise axum turns the handler into a service again for each request.
     let routes = routes.with_state(());
     // They end with this task.
@@ -149,33 +158,33 @@ async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>, t
         };
         while connections.try_join_next().is_some() {}
         open.retain(|connection| !connection.is_finished());
-        if open.len() >= terms.connections_max
+        if open.len() >= opts.connections_max
             && let Some(oldest) = open.pop_front()
         {
             oldest.abort();
         }
-        open.push_back(connections.spawn(answer(
+        open.push_back(connections.spawn(serve_request(
             stream,
             from.ip().to_canonical(),
             routes.clone(),
             tls.clone(),
-            terms,
+            opts,
         )));
     }
 }
 
-async fn answer(
+async fn serve_request(
     socket: TcpStream,
     address: IpAddr,
     routes: Router,
     tls: Option<Arc<Server>>,
-    terms: Terms,
+    opts: ListenerOptions,
 ) {
     _ = socket.set_nodelay(true);
     // This listener opens before the metadata is known, so that health checks can follow a start.
     let is_provisional = tls.as_ref().is_some_and(|tls| tls.is_provisional());
     let stream = match tls {
-        Some(tls) => accept_or_tell(socket, &tls, address).await,
+        Some(tls) => accept_or_log(socket, &tls, address).await,
         None => Some(Stream::from(socket)),
     };
     let Some(stream) = stream else { return };
@@ -184,12 +193,12 @@ async fn answer(
 
     let revoked = revocation(&stream, address);
     tokio::select! {
-        () = serve(stream, peer, routes, terms) => {}
+        () = serve(stream, peer, routes, opts) => {}
         () = revoked => {}
     }
 }
 
-async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
+async fn serve(stream: Stream, peer: Peer, routes: Router, opts: ListenerOptions) {
     let has_progressed = Arc::clone(&peer.has_progressed);
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -197,11 +206,11 @@ async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
         routes.call(request)
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(terms.keep_alive.unwrap_or(REQUEST_TIME));
-    http.keep_alive(terms.keep_alive.is_some()).max_buf_size(REQUEST_BYTES_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(opts.keep_alive.unwrap_or(REQUEST_TIME));
+    http.keep_alive(opts.keep_alive.is_some()).max_buf_size(REQUEST_BYTES_MAX);
     let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
-    if terms.keep_alive.is_some() {
+    if opts.keep_alive.is_some() {
         if tokio::time::timeout(CONNECTION_TIME, connection.as_mut()).await.is_ok() {
             return;
         }
@@ -209,7 +218,7 @@ async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
     }
 
     let ended = loop {
-        let ended = tokio::time::timeout(ANSWER_TIME, connection.as_mut()).await;
+        let ended = tokio::time::timeout(WRITE_TIMEOUT, connection.as_mut()).await;
         if ended.is_ok() || !has_progressed.swap(false, Ordering::Relaxed) {
             break ended;
         }
@@ -236,13 +245,13 @@ mod tests {
     }
 
     /// What comes back for `request`, up to the end of the connection.
-    async fn ask(address: SocketAddr, request: &str) -> String {
+    async fn http_exchange(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The end may be a reset, where more was sent than was read.
-        let _ = stream.read_to_end(&mut answer).await;
-        String::from_utf8(answer).unwrap()
+        let _ = stream.read_to_end(&mut response).await;
+        String::from_utf8(response).unwrap()
     }
 
     #[tokio::test]
@@ -252,8 +261,8 @@ mod tests {
         for _ in 0..3 * CONNECTIONS_MAX {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
-        let answer = ask(address, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
-        assert!(answer.starts_with("HTTP/1.1 200 ") && answer.ends_with("hello"), "{answer}");
+        let response = http_exchange(address, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        assert!(response.starts_with("HTTP/1.1 200 ") && response.ends_with("hello"), "{response}");
         let first = silent.first_mut().unwrap();
         assert_eq!(first.read(&mut [0]).await.unwrap_or(0), 0, "the oldest was let go");
     }
@@ -262,9 +271,10 @@ mod tests {
     async fn long_requests_are_refused() {
         let (address, _held) = served().await;
         let long = Arc::<str>::from("x".repeat(2 * REQUEST_BYTES_MAX));
-        let answer = ask(address, &format!("GET /{long} HTTP/1.1\r\nHost: a\r\n\r\n")).await;
-        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 4"), "{answer}");
-        let answer = ask(address, "\0\0\0\u{5}hello, I speak Kafka\r\n\r\n").await;
-        assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{answer}");
+        let response =
+            http_exchange(address, &format!("GET /{long} HTTP/1.1\r\nHost: a\r\n\r\n")).await;
+        assert!(response.is_empty() || response.starts_with("HTTP/1.1 4"), "{response}");
+        let response = http_exchange(address, "\0\0\0\u{5}hello, I speak Kafka\r\n\r\n").await;
+        assert!(response.is_empty() || response.starts_with("HTTP/1.1 400 "), "{response}");
     }
 }

@@ -1,7 +1,7 @@
 //! What a node serves over HTTP: metrics and health, for machines and for people. Off unless
-//! `vltava.http.listener` is set. Who asks slowly, or too much, is cut short: the node has other work.
+//! `vltava.http.listener` is set. Slow or excessive requests are cut off: the node has other work.
 //!
-//! * `listener`: the socket and the terms of its connections.
+//! * `listener`: the socket and its connection limits.
 //! * `routes`: what is served under which path.
 //! * `health`: the checks, each with its cause and the next step.
 //! * `page`: the cluster in a browser; `download` streams its files.
@@ -26,4 +26,5 @@ mod sign_in;
 pub(crate) mod strimzi;
 mod users;
 
-pub use listener::{Bound, HttpListener, bind};
+pub use listener::bind;
+pub(crate) use listener::{Bound, HttpListener};

@@ -1,5 +1,5 @@
-//! The page for people ([`vltava_console`]) on this listener: where it asks, and what goes out with
-//! its answers. Off unless `vltava.http.page` is set.
+//! The web console ([`vltava_console`]) on this listener: whom it queries, and what goes out with
+//! its responses. Off unless `vltava.http.page` is set.
 
 use std::{
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
@@ -14,7 +14,7 @@ use axum::{
 };
 use tokio::sync::oneshot;
 use vltava_console::{
-    Answer, CONTENT_SECURITY_POLICY, Page, Reasons, Viewer,
+    CONTENT_SECURITY_POLICY, Page, PageResponse, Reasons, Viewer,
     actions::{Attempt, Reply, Writers},
     asset,
     download::Download,
@@ -55,7 +55,7 @@ impl Window {
         Self { access: Arc::new(Access::new(Arc::clone(&subject))), subject, page: OnceLock::new() }
     }
 
-    /// The page asks this node by the listener that other brokers reach, which is there in every
+    /// The console queries this node on the listener other brokers reach, which exists in every
     /// network where the cluster works.
     fn page(&self) -> Option<&Arc<Page>> {
         let broker = self.subject.serving_broker()?;
@@ -94,7 +94,7 @@ impl Window {
         }))
     }
 
-    pub(super) async fn answer(&self, request: Request, peer: &Peer) -> Response {
+    pub(super) async fn respond(&self, request: Request, peer: &Peer) -> Response {
         let headers = [
             (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -160,7 +160,7 @@ impl Window {
                 let change = async move { submit(&page, &viewer, &name, &form, sender).await };
                 tokio::spawn(under_prefix(prefix, change));
                 match reply.await {
-                    Ok(Reply::Form(answer)) => respond(answer),
+                    Ok(Reply::Form(response)) => respond(response),
                     Ok(Reply::Result(at)) => {
                         (StatusCode::SEE_OTHER, [(header::LOCATION, at)]).into_response()
                     }
@@ -169,7 +169,7 @@ impl Window {
             }
             (Method::POST, "/sign-out") => sign_in::end(access, headers),
             (Method::GET | Method::HEAD, "/sign-in") if access.has_sign_in() => {
-                respond(Answer { status: 200, ..sign_in::form(access, "/", None) })
+                respond(PageResponse { status: 200, ..sign_in::form(access, "/", None) })
             }
             (Method::GET, oidc::START) => sign_in::leave(access, query, headers, peer).await,
             (Method::GET, oidc::CALLBACK) => sign_in::come_back(access, query, headers, peer).await,
@@ -193,14 +193,14 @@ impl Window {
                             peer: peer.clone(),
                         }
                         .into_response(),
-                        Err(answer) => respond(answer),
+                        Err(response) => respond(response),
                     },
-                    _ => match page.answer(&viewer, path, query).await {
+                    _ => match page.respond(&viewer, path, query).await {
                         // The public URL without its last slash.
-                        Answer { status: 404, .. } if *target == *prefix => {
+                        PageResponse { status: 404, .. } if *target == *prefix => {
                             Redirect::to(&href("/")).into_response()
                         }
-                        answer => respond(answer),
+                        response => respond(response),
                     },
                 }
             }
@@ -270,7 +270,7 @@ fn audit(viewer: &Viewer, Attempt { action, resource, result, partial }: Attempt
     }
 }
 
-pub(super) fn respond(Answer { status, content_type, body }: Answer) -> Response {
+pub(super) fn respond(PageResponse { status, content_type, body }: PageResponse) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     // A Basic challenge would make browsers cover the form with their own dialog.
     let challenge = [(header::WWW_AUTHENTICATE, "Bearer realm=\"Vltava\"")];
@@ -280,8 +280,9 @@ pub(super) fn respond(Answer { status, content_type, body }: Answer) -> Response
 
 /// Why this node's metadata may be out of date, if it may.
 fn quorum_problem(subject: &Subject) -> Option<String> {
-    let answered = subject.broker.get().and_then(|broker| *broker.lifecycle.answered().borrow());
-    let silence = answered.map(|at| at.elapsed()).unwrap_or_default();
+    let last_response =
+        subject.broker.get().and_then(|broker| *broker.lifecycle.last_response().borrow());
+    let silence = last_response.map(|at| at.elapsed()).unwrap_or_default();
     let session = u64::try_from(subject.settings.cluster.session_timeout_ms).unwrap_or(0);
     (subject.leader().is_none() || silence > Duration::from_millis(session)).then(|| {
         let (node, seconds) = (subject.settings.node_id, silence.as_secs());
@@ -307,7 +308,7 @@ fn backup_state(subject: &Subject) -> Backup {
 /// Why `group` rebalanced, if this node coordinates it.
 fn reasons(subject: &Subject, group: &str) -> Reasons {
     let Some(broker) = subject.serving_broker() else { return Reasons::new() };
-    let standing = broker.groups.standing().into_iter().find(|g| &*g.group == group);
-    let counts = standing.map(|g| g.rebalances).unwrap_or_default();
+    let status = broker.groups.status().into_iter().find(|g| &*g.group == group);
+    let counts = status.map(|g| g.rebalances).unwrap_or_default();
     counts.into_iter().map(|(reason, times)| (reason.to_owned(), times)).collect()
 }

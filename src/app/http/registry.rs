@@ -13,7 +13,7 @@ use vltava_registry::{BODY_BYTES_MAX, Error, Registry};
 use super::{
     access::Access,
     bodies::Bodies,
-    listener::{Bound, HttpListener, Peer, Terms},
+    listener::{Bound, HttpListener, ListenerOptions, Peer},
     origin,
 };
 use crate::{config::registry::TLS_NAME, metrics::Subject};
@@ -21,7 +21,8 @@ use crate::{config::registry::TLS_NAME, metrics::Subject};
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Every serializer keeps a connection.
-const TERMS: Terms = Terms { connections_max: 1024, keep_alive: Some(Duration::from_secs(60)) };
+const OPTIONS: ListenerOptions =
+    ListenerOptions { connections_max: 1024, keep_alive: Some(Duration::from_secs(60)) };
 
 impl Bound {
     /// `subject` has the settings of `config::registry::as_http`.
@@ -33,7 +34,7 @@ impl Bound {
             served.2.count_response(response.status().as_u16());
             response
         };
-        self.serve_with(Router::new().fallback(handler), tls, TERMS)
+        self.serve_with(Router::new().fallback(handler), tls, OPTIONS)
     }
 }
 

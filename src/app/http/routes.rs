@@ -23,11 +23,11 @@ use crate::{
     sched::{pool, threads},
 };
 
-/// What all answers are made from.
+/// What all responses are built from.
 #[derive(Debug)]
 struct Served {
     subject: Arc<Subject>,
-    /// Held while numbers are read: one scrape at a time is enough work.
+    /// Held while metrics are read: one scrape at a time is enough work.
     scraping: Mutex<()>,
 }
 
@@ -49,8 +49,8 @@ impl Bound {
         let shown = Arc::clone(&window);
         let routes =
             routes.fallback(async move |Extension(peer): Extension<Peer>, request: Request| {
-                let answer = Box::pin(async move { shown.answer(request, &peer).await });
-                threads::on_requests(answer).await.unwrap_or_else(stopping)
+                let response = Box::pin(async move { shown.respond(request, &peer).await });
+                threads::on_requests(response).await.unwrap_or_else(stopping)
             });
         let sampling = threads::on_requests(async move { window.keep_sampling().await });
         self.serve_routes(routes, tls).beside(async move { _ = sampling.await })
@@ -66,7 +66,7 @@ impl Bound {
 async fn live() -> Response {
     match health::progress() {
         None => "ok\n".into_response(),
-        Some(check) => answer(&[check], &HeaderMap::new()),
+        Some(check) => respond(&[check], &HeaderMap::new()),
     }
 }
 
@@ -117,7 +117,7 @@ async fn scrape(
 }
 
 async fn ready(State(served): State<Arc<Served>>, headers: HeaderMap) -> Response {
-    answer(&health::readiness(&served.subject), &headers)
+    respond(&health::readiness(&served.subject), &headers)
 }
 
 async fn healthy(
@@ -126,24 +126,24 @@ async fn healthy(
     headers: HeaderMap,
 ) -> Response {
     let query = query.unwrap_or_default();
-    let mut asked: Vec<_> = parameters(&query).map(|(name, _)| name).collect();
-    if let Some(other) = asked.iter().find(|name| !health::CHECKS.contains(name)) {
+    let mut requested: Vec<_> = parameters(&query).map(|(name, _)| name).collect();
+    if let Some(other) = requested.iter().find(|name| !health::CHECKS.contains(name)) {
         let (other, checks) = (printable(other), health::CHECKS.join(", "));
         return bad(format!("{other}: unknown check; available checks: {checks}\n"));
     }
-    if asked.is_empty() {
-        asked = health::CHECKS.to_vec();
+    if requested.is_empty() {
+        requested = health::CHECKS.to_vec();
     }
 
     // They walk all partitions, and query the file systems.
     let known = |name| health::CHECKS.into_iter().find(|check| *check == name);
-    let asked: Vec<_> = asked.into_iter().filter_map(known).collect();
-    let checks = pool::HEALTH.run(move || health::checks(&served.subject, &asked)).await;
-    checks.map_or_else(|_| stopping(), |checks| answer(&checks, &headers))
+    let requested: Vec<_> = requested.into_iter().filter_map(known).collect();
+    let checks = pool::HEALTH.run(move || health::checks(&served.subject, &requested)).await;
+    checks.map_or_else(|_| stopping(), |checks| respond(&checks, &headers))
 }
 
-/// Each check in a line, as Kubernetes shows them; or JSON for who asks for it.
-fn answer(checks: &[Check], headers: &HeaderMap) -> Response {
+/// Each check in a line, as Kubernetes shows them; or JSON on request.
+fn respond(checks: &[Check], headers: &HeaderMap) -> Response {
     let status = match checks.iter().all(Check::is_well) {
         true => StatusCode::OK,
         false => StatusCode::SERVICE_UNAVAILABLE,

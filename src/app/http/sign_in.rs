@@ -5,7 +5,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse as _, Response},
 };
 use vltava_console::{
-    Answer, href,
+    PageResponse, href,
     sign_in::{INVALID_CREDENTIALS, next_view, parse_form, render},
 };
 
@@ -19,7 +19,7 @@ use super::{
 /// The time that a user has at the provider.
 const PENDING_SECONDS: u32 = 900;
 
-pub(super) fn form(access: &Access, next: &str, failure: Option<&str>) -> Answer {
+pub(super) fn form(access: &Access, next: &str, failure: Option<&str>) -> PageResponse {
     // An absolute URL, so that the cookie belongs to the host that the provider returns to.
     let public = access.public.as_ref().filter(|_| access.provider.is_some());
     let start = public.map(|url| url.join(oidc::START));
@@ -96,7 +96,7 @@ pub(super) async fn come_back(
 fn fail(access: &Access, next: &str, failure: &Failure, peer: &Peer) -> Response {
     access.log_provider_failure(failure, peer);
     let status = if matches!(failure, Failure::Unavailable(_)) { 502 } else { 401 };
-    respond(Answer { status, ..form(access, next, Some(&failure.to_string())) })
+    respond(PageResponse { status, ..form(access, next, Some(&failure.to_string())) })
 }
 
 fn not_configured() -> Response {

@@ -21,7 +21,7 @@ const METRICS_PORT: u16 = 9404;
 pub(crate) const PORTS: [u16; 3] = [PROBE_PORT, OPERATOR_PORT, METRICS_PORT];
 
 /// For so long after its start, a controller is ready only once it knows the leader. The operator's
-/// admin client does not ask again if DescribeCluster names none, and all its requests time out.
+/// admin client does not retry if DescribeCluster names none, and all its requests time out.
 const JOIN_MS_MAX: i64 = 10_000;
 
 /// Kafka's numbers for the states of a broker.

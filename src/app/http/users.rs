@@ -76,7 +76,7 @@ pub(super) fn verify(subject: &Subject, credential: &Credential) -> Result<User,
         Some(Proof::Scram(mechanism, Arc::clone(stored)))
     };
     let mut reasons = Vec::new();
-    for (terms, mechanism) in subject.settings.sign_in_mechanisms() {
+    for (opts, mechanism) in subject.settings.sign_in_mechanisms() {
         let proof = match (mechanism, token) {
             (Mechanism::Plain, None) => Some(Proof::Plain),
             (Mechanism::ScramSha256, None) => scram(ScramMechanism::Sha256),
@@ -84,10 +84,8 @@ pub(super) fn verify(subject: &Subject, credential: &Credential) -> Result<User,
             (Mechanism::OauthBearer, Some(token)) => Some(Proof::Token(token.clone())),
             _ => continue,
         };
-        match (
-            exchange(subject, &image, terms, &Login { mechanism, ..login.clone() }, token),
-            proof,
-        ) {
+        match (exchange(subject, &image, opts, &Login { mechanism, ..login.clone() }, token), proof)
+        {
             (Ok((principal, groups)), Some(proof)) => return Ok(User { principal, groups, proof }),
             (Ok(_), None) => reasons.push(format!("{mechanism}: unknown user")),
             (Err(reason), _) => reasons.push(format!("{mechanism}: {reason}")),
@@ -102,29 +100,29 @@ pub(super) fn verify(subject: &Subject, credential: &Credential) -> Result<User,
 fn exchange(
     subject: &Subject,
     image: &Image,
-    terms: &ListenerSasl,
+    opts: &ListenerSasl,
     login: &Login,
     token: Option<&Secret>,
 ) -> Result<(Principal, Groups), String> {
     let (issuers, now_ms) =
         (&subject.broker.get().ok_or(NOT_SERVING)?.issuers, subject.now().wall_ms);
-    let url = terms.tokens.as_ref().and_then(|terms| terms.keys.as_deref());
+    let url = opts.tokens.as_ref().and_then(|opts| opts.keys.as_deref());
     let issuer = url.map_or_else(Arc::default, |url| issuers.keys(url));
-    let known = Known { terms, image, token_key: None, issuer: &issuer, tickets: None, now_ms };
+    let known = Known { opts, image, token_key: None, issuer: &issuer, tickets: None, now_ms };
     let token = token.map(|token| token.expose().to_owned());
     let (mut client, mut message) = Client::new(login, token, nonce(), now_ms);
     let settings = &subject.settings;
     let mut listeners = settings.listeners.iter();
-    let listener = listeners.find(|l| l.sasl.as_deref().is_some_and(|s| std::ptr::eq(s, terms)));
+    let listener = listeners.find(|l| l.sasl.as_deref().is_some_and(|s| std::ptr::eq(s, opts)));
     let name = &listener.ok_or("the mechanism belongs to no listener")?.endpoint.name;
     let mut server = Exchange::new(login.mechanism).with_groups(claim::groups(settings, name));
     loop {
-        match server.receive(&message, &known, &nonce()).map_err(|refusal| refusal.why)? {
+        match server.receive(&message, &known, &nonce()).map_err(|rejection| rejection.why)? {
             Progress::In(identity, _) => {
                 return Ok((identity.principal, server.groups().clone()));
             }
             Progress::Goes(challenge) => {
-                issuers.reload_if_needed(terms, &server);
+                issuers.reload_if_needed(opts, &server);
                 message = client.receive(&challenge)?.ok_or("the exchange ended early")?;
             }
         }

@@ -1,6 +1,6 @@
 //! Groups that this broker coordinates, and how far they are behind. The coordinator knows what they have
-//! committed; where the partitions end, and how old the next record is, their leaders are asked: one
-//! request each for the ends, and one more for what is not read yet. Only a scrape asks.
+//! committed; partition leaders are queried for end offsets and the next record's age: one
+//! request each for the ends, and one more for what is not read yet. Only a scrape queries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,22 +16,22 @@ use super::{
 };
 use crate::{
     base::{Offset, PartitionId},
-    coordinator::GroupStanding,
+    coordinator::GroupStatus,
     server::{
         Broker,
         end_offsets::{self, Ends, Name, Unread},
     },
 };
 
-/// A leader that has not answered by then is left out: the scrape has to be answered, too.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// A leader that has not responded by then is left out: the scrape needs a response, too.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A group and its lag.
 #[derive(Debug)]
 pub(super) struct Group {
     /// Its id, fit to be shown.
     name: String,
-    standing: GroupStanding,
+    status: GroupStatus,
     lags: Vec<Lag>,
 }
 
@@ -49,20 +49,20 @@ struct Lag {
 }
 
 /// `groups`, which this broker coordinates, with their lag.
-pub(super) async fn standing(broker: &Broker, groups: Vec<GroupStanding>) -> Vec<Group> {
+pub(super) async fn status(broker: &Broker, groups: Vec<GroupStatus>) -> Vec<Group> {
     let image = broker.image();
     // What was committed to a topic that is gone says nothing of one that is there.
     let known = |topic: &str, partition| {
         image.topics().by_name(topic).is_some_and(|t| t.partition(partition).is_some())
     };
-    let committed = |group: &GroupStanding| -> Vec<(Name, Offset)> {
+    let committed = |group: &GroupStatus| -> Vec<(Name, Offset)> {
         let all = group.committed().filter(|(topic, partition, _)| known(topic, *partition));
         all.map(|(topic, partition, at)| ((Arc::clone(topic), partition), at)).collect()
     };
     // Without a commit, all of a partition counts as unread.
     let uncommitted: Vec<_> = groups.iter().map(|g| g.uncommitted(&image)).collect();
     let names: BTreeSet<Name> = uncommitted.iter().flatten().cloned().collect();
-    let starts = end_offsets::earliest(broker, names.into_iter().collect(), PATIENCE).await;
+    let starts = end_offsets::earliest(broker, names.into_iter().collect(), TIMEOUT).await;
     let start = |name: &Name| Some((name.clone(), (*starts.get(name)?).ok()?));
     let groups: Vec<(Vec<_>, _)> = groups
         .into_iter()
@@ -73,12 +73,12 @@ pub(super) async fn standing(broker: &Broker, groups: Vec<GroupStanding>) -> Vec
         .collect();
     let names: BTreeSet<Name> =
         groups.iter().flat_map(|(read, _)| read).map(|(name, _)| name.clone()).collect();
-    let ends = end_offsets::latest(broker, names.into_iter().collect(), PATIENCE).await;
+    let ends = end_offsets::latest(broker, names.into_iter().collect(), TIMEOUT).await;
     let behind = |(name, at): &&(Name, Offset)| matches!(ends.get(name), Some(Ok(end)) if end > at);
     let behind = groups.iter().flat_map(|(read, _)| read).filter(behind).cloned().collect();
-    let unread = end_offsets::unread(broker, behind, PATIENCE).await;
+    let unread = end_offsets::unread(broker, behind, TIMEOUT).await;
     let now_ms = broker.clock.now().wall_ms;
-    let groups = groups.into_iter().zip(uncommitted).map(|((read, standing), uncommitted)| {
+    let groups = groups.into_iter().zip(uncommitted).map(|((read, status), uncommitted)| {
         let mut lags: BTreeMap<_, _> = read
             .into_iter()
             .map(|read| (read.0.clone(), lag(read, &ends, &unread, now_ms)))
@@ -94,9 +94,9 @@ pub(super) async fn standing(broker: &Broker, groups: Vec<GroupStanding>) -> Vec
             lags.entry(name).or_insert(unknown).committed = None;
         }
         Group {
-            name: printable(&standing.group).into_owned(),
+            name: printable(&status.group).into_owned(),
             lags: lags.into_values().collect(),
-            standing,
+            status,
         }
     });
     groups.collect()
@@ -124,14 +124,14 @@ fn lag(
 
 pub(super) fn write(groups: &[Group], detail: Detail, page: &mut Page<'_>) -> fmt::Result {
     let name = |g: &'_ Group| ("consumergroup", g.name.clone());
-    page.each(&t::MEMBERS, groups.iter().map(|g| ([name(g)], g.standing.members)))?;
+    page.each(&t::MEMBERS, groups.iter().map(|g| ([name(g)], g.status.members)))?;
     let state = groups.iter().map(|g| {
-        let (state, kind) = (g.standing.state, g.standing.group_type);
+        let (state, kind) = (g.status.state, g.status.group_type);
         (([name(g)], [("state", state), ("type", kind)]), 1)
     });
     page.each(&t::GROUP_STATE, state)?;
     let why = groups.iter().flat_map(|g| {
-        let reasons = g.standing.rebalances.iter();
+        let reasons = g.status.rebalances.iter();
         reasons.map(move |(why, n)| (([name(g)], [("reason", *why)]), *n))
     });
     page.each(&t::REBALANCES, why)?;

@@ -1,5 +1,5 @@
-//! What is measured of a node, and under which names. A scrape reads the state of the other rooms when it
-//! comes, so that partitions cost nothing in between; rooms offer plain numbers and know nothing of this.
+//! A node's metrics and their names. A scrape reads the state of the other modules when it
+//! comes, so partitions cost nothing in between; modules offer plain numbers, unaware of this.
 //! What is not known is left out: absent is absent, never 0.
 //!
 //! * [`table`]: THE table of metrics; `docs/metrics.md` is made from it ([`docs`]).
@@ -26,9 +26,10 @@ use std::sync::Arc;
 
 use tokio::task::{JoinError, spawn_blocking};
 
-pub use page::{Format, printable};
+pub use page::Format;
+pub(crate) use page::printable;
 pub use recent::sample;
-pub use subject::Subject;
+pub(crate) use subject::Subject;
 
 /// How far a scrape goes into detail; each has what those before have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +45,7 @@ pub enum Detail {
 impl Detail {
     /// The detail of this name, as `vltava.http.metrics.detail` has it.
     #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             "node" => Some(Self::Node),
             "topic" => Some(Self::Topic),
@@ -57,9 +58,9 @@ impl Detail {
 /// A replica has up to a dozen series, so that more would make a scrape of over 30 MB.
 const DETAILED_REPLICAS_MAX: usize = 50_000;
 
-/// The name of the detail of a scrape that asks for none.
+/// The name of the detail of a scrape that requests none.
 #[must_use]
-pub fn default_detail(subject: &Subject) -> &str {
+pub(crate) fn default_detail(subject: &Subject) -> &str {
     let is_set = subject.settings.layers.given("vltava.http.metrics.detail").is_some();
     let is_large = subject.replicas.get().is_some_and(|table| table.len() > DETAILED_REPLICAS_MAX);
     if is_large && !is_set { "topic" } else { &subject.settings.http.metrics_detail }
@@ -75,7 +76,7 @@ fn detail_max(subject: &Subject) -> Detail {
 ///
 /// # Errors
 /// The process ends.
-pub async fn scrape(
+pub(crate) async fn scrape(
     subject: &Arc<Subject>,
     detail: Detail,
     format: Format,
@@ -84,19 +85,19 @@ pub async fn scrape(
     let detail = detail.min(most);
     let (groups, share_lags) = match subject.serving_broker() {
         Some(broker) if detail > Detail::Node => {
-            let all = broker.groups.standing();
+            let all = broker.groups.status();
             let shares = all.iter().filter(|g| g.group_type == "share");
             let shares = shares.map(|g| Arc::clone(&g.group)).collect();
-            tokio::join!(groups::standing(broker, all), share::lags(broker, shares))
+            tokio::join!(groups::status(broker, all), share::lags(broker, shares))
         }
         _ => Default::default(),
     };
     let recent = subject.window.recent(subject.now().mono);
     let subject = Arc::clone(subject);
-    // It takes the lock of each partition in turn, and asks file systems for their space.
+    // It takes the lock of each partition in turn, and queries file systems for their space.
     spawn_blocking(move || {
         page::render(format, move |page| {
-            let replicas = topics::standing(&subject);
+            let replicas = topics::status(&subject);
             node::write(&subject, &replicas, recent, page)?;
             overload::write(&subject, page)?;
             quorum::write(&subject, recent, page)?;

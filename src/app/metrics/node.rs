@@ -78,12 +78,12 @@ fn write_broker(broker: &Broker, page: &mut Page<'_>) -> fmt::Result {
     let address = endpoint.map(|e| format!("{}:{}", e.host, e.port));
     let labels = address.as_ref().map(|a| ([("id", id.as_str()), ("address", a.as_str())], 1));
     page.each(&t::BROKER_INFO, labels)?;
-    page.one(&t::CONFIG_REFUSALS, Some(broker.config_refusals.load(Ordering::Relaxed)))
+    page.one(&t::CONFIG_REJECTIONS, Some(broker.config_rejections.load(Ordering::Relaxed)))
 }
 
 fn write_isr(broker: &Broker, replicas: &[Replica], page: &mut Page<'_>) -> fmt::Result {
     let image = broker.image();
-    let led = || replicas.iter().filter_map(|r| r.standing.led);
+    let led = || replicas.iter().filter_map(|r| r.status.led);
     page.one(&t::UNDER_MIN_ISR, Some(led().filter(|l| l.in_sync < l.in_sync_min).count()))?;
     page.one(&t::AT_MIN_ISR, Some(led().filter(|l| l.in_sync == l.in_sync_min).count()))?;
     let (mut under, mut out_of_sync) = (0_usize, BTreeMap::<i32, usize>::new());
@@ -102,7 +102,7 @@ fn write_replicas(table: &ReplicaTable, replicas: &[Replica], page: &mut Page<'_
     let (opened, found) = table.recovery.progress();
     page.one(&t::LOGS_FOUND, Some(found))?;
     page.one(&t::LOGS_OPENED, Some(opened))?;
-    let led = || replicas.iter().filter_map(|r| r.standing.led);
+    let led = || replicas.iter().filter_map(|r| r.status.led);
     page.one(&t::REPLICAS, Some(replicas.len()))?;
     page.one(&t::LEADERS, Some(led().count()))?;
     let failed = |r: &&Replica| {
@@ -133,7 +133,7 @@ fn write_disks(
 ) -> fmt::Result {
     let mut bytes: BTreeMap<usize, u64> = BTreeMap::new();
     for replica in replicas {
-        *bytes.entry(replica.slot.dir()).or_default() += replica.standing.bytes;
+        *bytes.entry(replica.slot.dir()).or_default() += replica.status.bytes;
     }
     let names: Vec<_> = table.dirs().iter().map(|dir| printable(&dir.name)).collect();
     let labels = |at: usize| [("logDirectory", &*names[at])];

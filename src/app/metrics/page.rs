@@ -26,7 +26,7 @@ pub enum Format {
 impl Format {
     /// What the `Accept` header of a request prefers; Prometheus' own if it does not say.
     #[must_use]
-    pub fn accepted(header: &str) -> Self {
+    pub(crate) fn accepted(header: &str) -> Self {
         let mut best = (0.0, Self::Prometheus);
         for one in header.split(',') {
             let mut parts = one.split(';').map(str::trim);
@@ -44,9 +44,9 @@ impl Format {
         best.1
     }
 
-    /// The `Content-Type` of the answer.
+    /// The `Content-Type` of the response.
     #[must_use]
-    pub const fn content_type(self) -> &'static str {
+    pub(crate) const fn content_type(self) -> &'static str {
         match self {
             Self::Prometheus => prometheus_text::CONTENT_TYPE,
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -56,7 +56,7 @@ impl Format {
 
 /// `text` without control characters, which a terminal would obey: they are spelled out.
 #[must_use]
-pub fn printable(text: &str) -> Cow<'_, str> {
+pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(char::is_control) {
         return text.into();
     }
@@ -230,14 +230,14 @@ mod tests {
         doc: " How far behind.",
         replaces: "",
     };
-    const ASKED: Metric = Metric { name: "asked", kind: Kind::Counter, labels: &[], ..LAG };
+    const REQUESTS: Metric = Metric { name: "asked", kind: Kind::Counter, labels: &[], ..LAG };
     const TOOK: Metric = Metric { name: "took", kind: Kind::Histogram, labels: &[], ..LAG };
 
     #[test]
     fn both_formats_say_the_same_in_their_own_way() {
         let write = |page: &mut Page<'_>| {
             page.each(&LAG, [([("group", "a\"b")], 7_i64)])?;
-            page.one(&ASKED, Some(3_u64))
+            page.one(&REQUESTS, Some(3_u64))
         };
         let lag = "# HELP lag How far behind.\n# TYPE lag gauge\nlag{group=\"a\\\"b\"} 7\n";
         assert_eq!(
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn what_is_not_known_is_not_there() {
         let text = render(Format::Prometheus, |page| {
-            page.one(&ASKED, None::<u64>)?;
+            page.one(&REQUESTS, None::<u64>)?;
             page.each(&LAG, Vec::<([(&str, &str); 1], i64)>::new())
         });
         assert_eq!(text, "");

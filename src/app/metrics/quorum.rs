@@ -64,12 +64,13 @@ fn write_controller(subject: &Subject, quorum: &Quorum, page: &mut Page<'_>) -> 
     }
     write_cluster(&quorum.image(), page)?;
     let silence_ms = i64::try_from(subject.silence_max().as_millis()).unwrap_or(i64::MAX);
-    let heard_since = subject.now().wall_ms.saturating_sub(silence_ms);
-    let voters = || seen.voters.iter().map(|v| (v, v.id == node || v.last_fetch_ms >= heard_since));
+    let contact_since = subject.now().wall_ms.saturating_sub(silence_ms);
+    let voters =
+        || seen.voters.iter().map(|v| (v, v.id == node || v.last_fetch_ms >= contact_since));
     page.each(&t::VOTER_UP, voters().map(|(v, is_up)| ([("voter", v.id.0)], is_up)))?;
     // The last position of a dead voter would show it as caught up.
-    let heard = voters().filter(|(v, is_up)| *is_up && v.id != node);
-    let lags = heard.filter_map(|(v, _)| {
+    let responsive = voters().filter(|(v, is_up)| *is_up && v.id != node);
+    let lags = responsive.filter_map(|(v, _)| {
         Some(([("voter", v.id.0)], end?.saturating_sub(v.log_end_offset).max(0)))
     });
     page.each(&t::VOTER_LAG, lags)

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{base::PartitionId, server::Broker};
 
-/// Groups whose lag is not known by then are left out: the scrape has to be answered.
+/// Groups whose lag is not known by then are left out: the scrape needs a response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const GROUPS_AT_ONCE: usize = 32;
 

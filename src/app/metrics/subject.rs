@@ -99,31 +99,31 @@ impl Subject {
     }
 
     /// It serves from now on.
-    pub fn has_started(&self) {
-        // Told again, the first stays.
+    pub(crate) fn has_started(&self) {
+        // Only the first call counts.
         let _ = self.started.set(self.now().mono.since(self.began.mono));
     }
 
     /// It begins to stop.
-    pub fn begins_to_stop(&self) {
+    pub(crate) fn begins_to_stop(&self) {
         self.stops.store(true, Ordering::Relaxed);
     }
 
     /// Whether it stops.
     #[must_use]
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.stops.load(Ordering::Relaxed)
     }
 
     /// How long it took until it served; `None` while it starts.
     #[must_use]
-    pub fn start_took(&self) -> Option<Duration> {
+    pub(crate) fn start_took(&self) -> Option<Duration> {
         self.started.get().copied()
     }
 
     /// When it began, in milliseconds since the Unix epoch.
     #[must_use]
-    pub fn began_ms(&self) -> i64 {
+    pub(crate) fn began_ms(&self) -> i64 {
         self.began.wall_ms
     }
 
@@ -139,15 +139,15 @@ impl Subject {
     pub fn leader(&self) -> Option<NodeId> {
         let leader = self.metadata.get()?.leadership().borrow().leader?;
         let Some(quorum) = self.quorum.get() else { return Some(leader) };
-        let heard = || quorum.leader_heard().filter(|(from, _)| *from == leader);
+        let has_contact = || quorum.leader_contact().filter(|(from, _)| *from == leader);
         let is_near = |(_, at)| self.now().mono.since(at) < self.silence_max();
-        (leader == self.settings.node_id || heard().is_some_and(is_near)).then_some(leader)
+        (leader == self.settings.node_id || has_contact().is_some_and(is_near)).then_some(leader)
     }
 
-    /// [`Subject::leader`], if it is known to be alive. A node that is only a broker is told the last
-    /// leader by controllers that have lost it.
+    /// [`Subject::leader`], if it is known to be alive. A broker-only node gets the last
+    /// leader from controllers that have lost it.
     #[must_use]
-    pub fn active_controller(&self) -> Option<NodeId> {
+    pub(crate) fn active_controller(&self) -> Option<NodeId> {
         let leader = self.leader()?;
         let has_responded = self.metadata.get()?.high_watermark() != i64::MAX;
         let is_alive = has_responded && self.controller_silence().is_none();
@@ -157,22 +157,22 @@ impl Subject {
     /// How long this broker's heartbeats have had no response, if that is longer than a session. Its
     /// metadata is then stale: it would not have learned that another broker was fenced.
     #[must_use]
-    pub fn controller_silence(&self) -> Option<Duration> {
-        let answered = (*self.broker.get()?.lifecycle.answered().borrow())?;
+    pub(crate) fn controller_silence(&self) -> Option<Duration> {
+        let last_response = (*self.broker.get()?.lifecycle.last_response().borrow())?;
         let session = u64::try_from(self.settings.cluster.session_timeout_ms).unwrap_or(0);
-        Some(answered.elapsed()).filter(|silence| *silence > Duration::from_millis(session))
+        Some(last_response.elapsed()).filter(|silence| *silence > Duration::from_millis(session))
     }
 
     /// The oldest data format whose binaries can read its metadata, once it has any.
     #[must_use]
-    pub fn format_level(&self) -> Option<u8> {
+    pub(crate) fn format_level(&self) -> Option<u8> {
         let image = self.metadata.get()?.image();
         image.features().metadata_version().map(|_| image.features().format_level())
     }
 
     /// A controller that was not heard of for so long does not follow, or lead, the quorum.
     #[must_use]
-    pub fn silence_max(&self) -> Duration {
+    pub(crate) fn silence_max(&self) -> Duration {
         Duration::from_millis(self.settings.quorum.fetch_timeout_ms.unsigned_abs().into()) * 2
     }
 
@@ -188,7 +188,7 @@ impl Subject {
 
     /// The broker, while clients may reach it.
     #[must_use]
-    pub fn serving_broker(&self) -> Option<&Arc<Broker>> {
+    pub(crate) fn serving_broker(&self) -> Option<&Arc<Broker>> {
         self.broker.get().filter(|_| self.start_took().is_some() && !self.is_stopping())
     }
 }

@@ -22,16 +22,16 @@ pub struct Metric {
     pub kind: Kind,
     /// Labels that its samples may have.
     pub labels: &'static [&'static str],
-    /// What it tells, as its doc comment has it.
+    /// Its description, as its doc comment has it.
     pub doc: &'static str,
     /// The JMX bean or the exporter that it stands for; empty if there was none.
     pub replaces: &'static str,
 }
 
 impl Metric {
-    /// What it tells, in one line.
+    /// Its description, in one line.
     #[must_use]
-    pub fn help(&self) -> &'static str {
+    pub(crate) fn help(&self) -> &'static str {
         self.doc.trim_start()
     }
 
@@ -109,7 +109,7 @@ metrics! {
     }
     "Broker" {
         /// Configuration changes from clients that this broker rejected.
-        CONFIG_REFUSALS: Counter "vltava_config_refusals";
+        CONFIG_REJECTIONS: Counter "vltava_config_refusals";
         /// Broker state. 1: starting, 2: recovery, 3: running, 6: pending controlled shutdown, 7:
         /// shutting down.
         BROKER_STATE: Gauge "kafka_server_kafkaserver_brokerstate"

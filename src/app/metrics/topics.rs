@@ -1,4 +1,4 @@
-//! Numbers of topics and of their partitions on this broker. What one leader knows one leader tells, so
+//! Topic and partition metrics of this broker. Only the leader reports what a leader knows, so
 //! that a sum over all nodes counts nothing twice.
 
 use std::{fmt, sync::Arc};
@@ -8,7 +8,7 @@ use crate::{
     config::mirror::{CAUGHT_UP, STALE},
     metadata::{Image, PartitionRegistration},
     replica::{
-        slot::{Led, Standing},
+        slot::{Led, ReplicaStatus},
         table::Slot,
         traffic::Counted,
     },
@@ -18,7 +18,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) slot: Arc<Slot>,
-    pub(super) standing: Standing,
+    pub(super) status: ReplicaStatus,
 }
 
 impl Replica {
@@ -29,7 +29,7 @@ impl Replica {
     /// Its replication factor, if it is led here. As in Kafka, replicas that a reassignment is adding
     /// do not count.
     fn replication_factor(&self, image: &Image) -> Option<usize> {
-        let replicas = self.standing.led?.replicas;
+        let replicas = self.status.led?.replicas;
         Some(
             self.registration(image)
                 .map_or(replicas, |p| p.replicas.len().saturating_sub(p.adding().len())),
@@ -37,17 +37,17 @@ impl Replica {
     }
 
     pub(super) fn is_under_replicated(&self, image: &Image) -> bool {
-        let led = self.standing.led.zip(self.replication_factor(image));
+        let led = self.status.led.zip(self.replication_factor(image));
         led.is_some_and(|(led, factor)| led.in_sync < factor)
     }
 }
 
 /// All replicas, none of them locked for longer than a moment.
-pub(super) fn standing(subject: &Subject) -> Vec<Replica> {
+pub(super) fn status(subject: &Subject) -> Vec<Replica> {
     let Some(table) = subject.replicas.get() else { return Vec::new() };
     let now = table.clock.now();
     let all = table.all().into_iter();
-    all.filter_map(|slot| Some(Replica { standing: slot.try_standing(now)?, slot })).collect()
+    all.filter_map(|slot| Some(Replica { status: slot.try_status(now)?, slot })).collect()
 }
 
 pub(super) fn write(
@@ -58,7 +58,7 @@ pub(super) fn write(
 ) -> fmt::Result {
     let Some(broker) = subject.broker.get() else { return Ok(()) };
     let image = broker.image();
-    let firsts = replicas.iter().filter(|r| r.slot.partition == 0 && r.standing.led.is_some());
+    let firsts = replicas.iter().filter(|r| r.slot.partition == 0 && r.status.led.is_some());
     let sizes = firsts.clone().filter_map(|r| {
         let topic = image.topics().by_id(r.slot.topic_id)?;
         Some(([("topic", &*r.slot.topic)], topic.partition_count()))
@@ -90,7 +90,7 @@ pub(super) fn write(
 
 /// A metric, and where its number stands.
 type TrafficColumn = (&'static t::Metric, fn(&Counted) -> u64);
-type PartitionColumn = (&'static t::Metric, fn(&Standing, Led) -> i64);
+type PartitionColumn = (&'static t::Metric, fn(&ReplicaStatus, Led) -> i64);
 
 pub(super) fn write_traffic(subject: &Subject, detail: Detail, page: &mut Page<'_>) -> fmt::Result {
     let Some(table) = subject.replicas.get() else { return Ok(()) };
@@ -123,7 +123,7 @@ fn labels(replica: &Replica) -> Labels<'_> {
 
 /// Those that this broker leads.
 fn led(replicas: &[Replica]) -> impl Iterator<Item = (&Replica, Led)> {
-    replicas.iter().filter_map(|r| Some((r, r.standing.led?)))
+    replicas.iter().filter_map(|r| Some((r, r.status.led?)))
 }
 
 fn write_columns(
@@ -132,7 +132,7 @@ fn write_columns(
     page: &mut Page<'_>,
 ) -> fmt::Result {
     for (metric, column) in columns {
-        page.each(metric, led(replicas).map(|(r, led)| (labels(r), column(&r.standing, led))))?;
+        page.each(metric, led(replicas).map(|(r, led)| (labels(r), column(&r.status, led))))?;
     }
     Ok(())
 }
@@ -155,13 +155,13 @@ fn write_partitions(replicas: &[Replica], page: &mut Page<'_>) -> fmt::Result {
     ];
     write_columns(&columns, replicas, page)?;
     let unstable = led(replicas).filter_map(|(r, _)| {
-        let held_back = r.standing.high_watermark - r.standing.last_stable?;
+        let held_back = r.status.high_watermark - r.status.last_stable?;
         (held_back > 0).then(|| (labels(r), held_back))
     });
     page.each(&t::UNSTABLE, unstable)?;
-    let copies = replicas.iter().filter_map(|r| Some((labels(r), r.standing.behind?)));
+    let copies = replicas.iter().filter_map(|r| Some((labels(r), r.status.behind?)));
     page.each(&t::MIRROR_BEHIND, copies)?;
-    page.each(&t::LOG_SIZE, replicas.iter().map(|r| (labels(r), r.standing.bytes)))
+    page.each(&t::LOG_SIZE, replicas.iter().map(|r| (labels(r), r.status.bytes)))
 }
 
 fn count(n: usize) -> i64 {

@@ -23,7 +23,7 @@ use crate::{
 
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Before any probe can be answered.
+/// Before any probe can be served.
 pub(super) fn hold(config: &ServerConfig, world: &World) -> Result<Option<Unapplied>, NodeError> {
     let Some(address) = Unapplied::dir(config) else { return Ok(None) };
     if let Some(subject) = &world.subject {

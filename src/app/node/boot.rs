@@ -21,7 +21,7 @@ use crate::{
     net::{Listener, ListenerConfig, ListenerHandle, NetError},
     node::{
         broker::{self, RunningBroker},
-        certificates, holding,
+        buffering, certificates,
         identity::{self, Directories},
         issuers_driver,
         schema::Schema,
@@ -45,7 +45,7 @@ use crate::{
 
 /// Why a node does not start, or ends by itself.
 #[derive(Debug, thiserror::Error)]
-pub enum NodeError {
+pub(crate) enum NodeError {
     /// The directories are not formatted, or contradict the configuration.
     #[error(transparent)]
     Identity(IdentityError),
@@ -149,7 +149,7 @@ pub(crate) struct World {
     pub(crate) issuers: Arc<Issuers>,
     /// What listeners show and nodes believe under TLS.
     pub(crate) certificates: Arc<Certificates>,
-    /// Who watches this node is told of its parts; `None` if nobody can.
+    /// Exposes this node's parts to monitoring; `None` if there is none.
     pub(crate) subject: Option<Arc<Subject>>,
 }
 
@@ -231,7 +231,7 @@ pub(crate) fn run(
             watchers::stopping(&world);
             shutdown::stop(node, &mut signals).await;
             tracing::info!("Shut down before startup completed");
-            return ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?));
+            return ended.and_then(|()| Ok(buffering::check_closed(&log_dirs)?));
         }
         let registry = registry.and_then(|bound| watchers::serve_registry(bound, &node));
         let took = world.clock.now().mono.since(crate::base::Mono(0));
@@ -258,7 +258,7 @@ pub(crate) fn run(
         watchers::stopping(&world);
         shutdown::stop(node, &mut signals).await;
         tracing::info!("stopped");
-        ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?))
+        ended.and_then(|()| Ok(buffering::check_closed(&log_dirs)?))
     })
 }
 
@@ -319,7 +319,7 @@ pub(super) async fn begin(
     let stall_timeout = Duration::from_millis(config.replica.dir_stall_timeout_ms as u64);
     log_dirs.iter().try_for_each(|dir| dir.start_monitor(stall_timeout))?;
     if let Some((_, _, dir, _)) = dirs.logs.first() {
-        holding::start(config, dir, entropy)?;
+        buffering::start(config, dir, entropy)?;
     }
     let voters = voters(config, &**fs)?;
     identity::check_metadata_is_there(&dirs, &voters, config)?;
@@ -380,8 +380,8 @@ pub(super) async fn join(
         joined.admitted().await.map_err(NodeError::Ended)?;
         check_disks(joined, Arc::clone(&world.fs), config).await.map_err(NodeError::Ended)?;
     }
-    let carrier = node.joined.as_ref().map(Joined::carrier);
-    let controllers = ControllerClient::carried_by(carrier, source, timeouts(config));
+    let transport = node.joined.as_ref().map(Joined::transport);
+    let controllers = ControllerClient::with_transport(transport, source, timeouts(config));
     let mut running = broker::start(config, world, &mut dirs, controllers, scrubber).await?;
     running.tasks.spawn(crate::server::hanging::watch(Arc::clone(&running.broker)));
     node.broker = Some(running);
@@ -477,9 +477,9 @@ async fn start_controller(
     for listener in config.listeners.iter().filter(|l| l.for_controllers) {
         let at = &listener.endpoint;
         let host = if at.host.is_empty() { "0.0.0.0" } else { at.host.as_str() };
-        let terms =
+        let opts =
             ListenerConfig { backlog: 1024, ..ListenerConfig::new(&*at.name, host, at.port) };
-        bound.push((at.name.clone(), Listener::bind(terms).await?.into_socket()));
+        bound.push((at.name.clone(), Listener::bind(opts).await?.into_socket()));
     }
     let port = bound.first().and_then(|(_, s)| s.local_addr().ok()).map_or(0, |a| a.port());
     let settings = QuorumSettings {

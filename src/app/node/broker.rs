@@ -42,18 +42,18 @@ use crate::{
         cleaner_driver::{CleanerDriver, CleanerSettings},
         dirs::{moves_driver, space_driver},
         fetcher::{
-            fetch_driver::{FetchTerms, Fetchers},
+            fetch_driver::{FetcherConfig, Fetchers},
             frames::FetchSize,
         },
         integrity::{ScrubSettings, Scrubber, ScrubberInit},
+        maintenance_driver::{self, Intervals},
         table::{Dir, ReplicaTable},
-        upkeep_driver::{self, Intervals},
     },
     sched::memory::Plan,
     security::quota::{Quotas, Window},
     server::{
         Broker, api::creation::Creations, client_metrics::ClientMetrics, context,
-        integrity::MetadataScrubber, producer_ids::ProducerIds, turns::Turns,
+        integrity::MetadataScrubber, producer_ids::ProducerIds, producer_queues::ProducerQueues,
         txn_verifier::Verifier,
     },
 };
@@ -140,18 +140,18 @@ pub(crate) async fn start(
     let mut settings = registration(config, world, dirs, &bound);
     let has_bucket = replicas.tiered.tier.get().map(|_| crate::tier::keeper_driver::FEATURE);
     settings.features.extend(has_bucket.map(|range| (features::REMOTE_STORAGE.to_owned(), range)));
-    replicas.life.begin(settings.incarnation);
+    replicas.incarnation_gate.begin(settings.incarnation);
     let following = publisher.publish(&Delta::between(&Image::default(), &image), &image);
     replicas.settled();
     let published = Arc::new(watch::Sender::new(image.position.offset));
     let lifecycle = BrokerLifecycle::start(settings, client.clone(), published.subscribe());
     let (stop, stopping) = watch::channel(false);
-    let terms = fetch_terms(config, certificates::between_brokers(config, world), &image);
+    let opts = fetcher_config(config, certificates::between_brokers(config, world), &image);
     let source = Arc::clone(client.source());
     let scrubber = Scrubber::start(ScrubberInit {
         table: Arc::clone(&replicas),
         settings: scrub_settings(config),
-        terms: terms.clone(),
+        opts: opts.clone(),
         image: Box::new(move || source.image()),
         stop: stopping.clone(),
     })?;
@@ -160,7 +160,7 @@ pub(crate) async fn start(
         cluster_id: dirs.cluster_id.as_str().into(),
         settings: Arc::clone(config),
         certificates: Arc::clone(&world.certificates),
-        credentials: terms.credentials.clone(),
+        credentials: opts.credentials.clone(),
         scrubber,
         metadata_scrubber,
         replicas: Arc::clone(&replicas),
@@ -176,14 +176,14 @@ pub(crate) async fn start(
         share,
         producer_ids: ProducerIds::default(),
         verifier: Verifier::default(),
-        turns: Turns::default(),
+        producer_queues: ProducerQueues::default(),
         schemas: Default::default(),
         client_metrics: ClientMetrics::default(),
         creations: Creations::default(),
         issuers: Arc::clone(&world.issuers),
         quotas: Arc::new(client_quotas(config)),
         connections: Arc::default(),
-        config_refusals: AtomicU64::new(0),
+        config_rejections: AtomicU64::new(0),
         clock: Arc::clone(&world.clock),
         entropy: Arc::clone(&world.entropy),
     });
@@ -202,8 +202,8 @@ pub(crate) async fn start(
     tasks.spawn(dirs::assign(Arc::clone(&broker), found));
     let epoch = broker.lifecycle.watch_epoch();
     let lost = Arc::clone(&broker.lost_leaders);
-    mirror::start(&mut tasks, &broker, terms.clone());
-    let mut fetchers = Fetchers::new(Arc::clone(&replicas), terms, epoch, lost);
+    mirror::start(&mut tasks, &broker, opts.clone());
+    let mut fetchers = Fetchers::new(Arc::clone(&replicas), opts, epoch, lost);
     fetchers.update(following, image.brokers());
     let backup = crate::server::backup::service(&broker);
     let cleaning = cleaner_settings(&broker, &broker.image());
@@ -224,20 +224,20 @@ pub(crate) async fn start(
     let following = tokio::spawn(follower.run(subscription, stopping.clone()));
     leader_tasks::start(&mut tasks, &broker, &stopping);
     let whose = Arc::clone(&broker);
-    let said = move |topic, partition| {
+    let describe = move |topic, partition| {
         let image = whose.image();
         image.topics().partition(topic, partition)?.directory(whose.node_id)
     };
-    let (table, said) = (Arc::clone(&replicas), Arc::new(said));
+    let (table, describe) = (Arc::clone(&replicas), Arc::new(describe));
     let at_once = match config.logs.alter_dirs_threads {
         // Not set.
         0 => dirs.logs.len(),
         threads => threads,
     };
-    moves_driver::start(&mut tasks, table, said, to_assign, at_once, stopping.clone());
+    moves_driver::start(&mut tasks, table, describe, to_assign, at_once, stopping.clone());
     let own = Arc::clone(&broker);
     space_driver::start(&mut tasks, &replicas, move || own.image(), &stopping);
-    upkeep_driver::start(&mut tasks, replicas, intervals(config), stopping);
+    maintenance_driver::start(&mut tasks, replicas, intervals(config), stopping);
     serve_when_unfenced(&broker).await?;
     // Coordinators load only after unfencing. Earlier, a restarted broker could act on a leadership
     // of its previous incarnation and append in an old epoch over records that it lost.
@@ -403,7 +403,7 @@ struct Follower {
     fetchers: Fetchers,
     broker: Arc<Broker>,
     cleaner: Arc<CleanerDriver>,
-    /// Told when settings of the broker changed, as its certificates may be others then.
+    /// Notified when settings of the broker changed, as its certificates may differ then.
     reconfigured: Arc<Notify>,
 }
 
@@ -475,10 +475,10 @@ fn fetchers(config: &ServerConfig, image: &Image) -> usize {
     layers.get("num.replica.fetchers")
 }
 
-fn fetch_terms(config: &ServerConfig, credentials: Credentials, image: &Image) -> FetchTerms {
+fn fetcher_config(config: &ServerConfig, credentials: Credentials, image: &Image) -> FetcherConfig {
     let r = &config.replica;
     let ms = |n: i32| Duration::from_millis(u64::try_from(n).unwrap_or(0));
-    FetchTerms {
+    FetcherConfig {
         fetchers: fetchers(config, image),
         listener: config.inter_broker_listener.clone(),
         credentials,
@@ -490,7 +490,7 @@ fn fetch_terms(config: &ServerConfig, credentials: Credentials, image: &Image) -
         },
         backoff: ms(r.fetch_backoff_ms),
         socket_timeout: ms(r.socket_timeout_ms),
-        // Kafka's default of 64 KiB would slow fetches from afar: unless a size was asked for, the
+        // Kafka's default of 64 KiB would slow fetches from afar: unless a size was configured, the
         // system tunes it.
         receive_buffer_bytes: config
             .layers
@@ -554,7 +554,7 @@ fn reconfigure(broker: &Broker, image: &Image) {
     broker.lifecycle.set_cordoned_dirs(cordoned);
 }
 
-/// Tells the controller that this broker can serve, and waits until it may.
+/// Notifies the controller that this broker can serve, and waits until it may.
 async fn serve_when_unfenced(broker: &Broker) -> Result<(), NodeError> {
     broker.lifecycle.set_ready();
     let mut state = broker.lifecycle.state();
@@ -573,8 +573,8 @@ async fn serve_when_unfenced(broker: &Broker) -> Result<(), NodeError> {
     }
 }
 
-/// Waits until this broker's own image shows it unfenced: a client that is told of no brokers may
-/// not ask again for long. The controller's answer may be here before the metadata is.
+/// Waits until this broker's own image shows it unfenced: a client that learns of no brokers may
+/// not retry for long. The controller's reply may be here before the metadata is.
 async fn seen_unfenced(broker: &Broker) {
     let mut published = broker.published.subscribe();
     loop {

@@ -18,7 +18,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const WAIVED: &str = "vltava.security.waived.settings";
 const DYNAMIC_TRUSTSTORE: &str = "dynamic.truststore";
 const DAY_S: u64 = 86_400;
-/// So long before a certificate expires it is told, once a day.
+/// So long before a certificate expires, a daily warning is logged.
 const WARN_BEFORE_S: u64 = 30 * DAY_S;
 
 /// How a broker comes in at others.
@@ -53,7 +53,7 @@ pub(super) fn dial_controllers(config: &ServerConfig, world: &World) -> Arc<dyn 
     }
 }
 
-/// Has certificates follow their files and what `layers` say, for as long as the node runs; tells of
+/// Has certificates follow their files and what `layers` say, for as long as the node runs; logs
 /// those that expire soon. `changed` says when settings did.
 pub(super) async fn follow(
     world: World,
@@ -64,7 +64,7 @@ pub(super) async fn follow(
         return;
     }
     let mut look = tokio::time::interval(LOOK_INTERVAL);
-    let mut told_day = 0;
+    let mut logged_day = 0;
     loop {
         tokio::select! {
             _ = look.tick() => {}
@@ -72,8 +72,8 @@ pub(super) async fn follow(
         }
         let now = seconds(&world);
         renew(&world, layers(), now).await;
-        if now / DAY_S != told_day {
-            told_day = now / DAY_S;
+        if now / DAY_S != logged_day {
+            logged_day = now / DAY_S;
             warn_of_ends(&world.certificates, now);
         }
     }
@@ -86,8 +86,9 @@ pub(super) async fn load_dynamic(
     layers: Layers,
 ) -> Result<(), NodeError> {
     let now = seconds(world);
-    let (held, own) = (Arc::clone(&world.certificates), layers.clone());
-    let loaded = tokio::task::spawn_blocking(move || held.load_dynamic_trust(&own, now)).await;
+    let (certificates, own) = (Arc::clone(&world.certificates), layers.clone());
+    let loaded =
+        tokio::task::spawn_blocking(move || certificates.load_dynamic_trust(&own, now)).await;
     if let Err(why) = loaded.map_err(std::io::Error::from)? {
         // The config can be corrected only while a controller runs, which may be this node.
         if !layers.get::<Vec<String>>(WAIVED).iter().any(|name| name == DYNAMIC_TRUSTSTORE) {
@@ -108,8 +109,8 @@ fn seconds(world: &World) -> u64 {
 }
 
 async fn renew(world: &World, layers: Layers, now: u64) {
-    let held = Arc::clone(&world.certificates);
-    let renewed = tokio::task::spawn_blocking(move || held.renew(&layers, now)).await;
+    let certificates = Arc::clone(&world.certificates);
+    let renewed = tokio::task::spawn_blocking(move || certificates.renew(&layers, now)).await;
     for (listener, renewal) in renewed.unwrap_or_default() {
         match renewal {
             Renewal::Taken(Some(own)) => tracing::info!(
@@ -120,7 +121,7 @@ async fn renew(world: &World, layers: Layers, now: u64) {
                 date(own.until)
             ),
             Renewal::Taken(None) => tracing::info!(listener, "Reloaded the truststore"),
-            Renewal::Refused(why) => {
+            Renewal::Rejected(why) => {
                 tracing::error!(
                     listener,
                     "Failed to reload the certificate; keeping the old one: {why}"
@@ -130,10 +131,10 @@ async fn renew(world: &World, layers: Layers, now: u64) {
     }
 }
 
-fn warn_of_ends(held: &Certificates, now: u64) {
-    for (listener, own) in held.shown().filter(|(_, own)| own.until < now + WARN_BEFORE_S) {
+fn warn_of_ends(certificates: &Certificates, now: u64) {
+    for (listener, own) in certificates.shown().filter(|(_, own)| own.until < now + WARN_BEFORE_S) {
         let (subject, date) = (&own.subject, date(own.until));
-        let fix = if held.has_keystore_file(listener) {
+        let fix = if certificates.has_keystore_file(listener) {
             "replace the file, which is reloaded without a restart"
         } else {
             "renew it in the Secret or config that it comes from, and restart the node unless \

@@ -1,6 +1,6 @@
-//! Log directories towards the controller: failed ones are reported, and it is told in which one
-//! a replica lies where it does not know (`LogDirFailureChannel`, `AssignmentsManager.java`,
-//! KIP-858).
+//! Log directories towards the controller: failed ones are reported, and so is the one in which
+//! a replica lies where the controller does not know (`LogDirFailureChannel`,
+//! `AssignmentsManager.java`, KIP-858).
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ use crate::{
 
 /// How soon a failure is noticed.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A broker without any directory tells the controller so, but waits no longer than this.
+/// A broker without any directory notifies the controller, but waits no longer than this.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 /// Assignments in one request (`AssignmentsManager.MAX_ASSIGNMENTS_PER_REQUEST`).
 const ASSIGNMENTS_MAX: usize = 2250;
@@ -33,7 +33,7 @@ const COLLECT: Duration = Duration::from_millis(50);
 /// Pauses before assignments that failed are tried again: the first, and the longest.
 const RETRY: (Duration, Duration) = (Duration::from_millis(400), Duration::from_secs(10));
 /// How long one request may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The ids of the directories that are cordoned by the configuration under `image`.
 pub(crate) fn cordoned(
@@ -52,13 +52,13 @@ pub(crate) fn all_opened(config: &ServerConfig, dirs: &Directories) -> bool {
     config.log_dirs.iter().all(|path| dirs.logs.iter().any(|(opened, ..)| opened == path))
 }
 
-/// Watches for directories that fail and replicas that are unfit, and has the controller told.
+/// Watches for directories that fail and replicas that are unfit, and notifies the controller.
 /// Ends with the reason when the broker cannot go on: no directory is left, or the controller
-/// cannot be told, so that it would still count on what is lost.
+/// cannot be notified, so that it would still count on what is lost.
 pub(crate) async fn watch(broker: Arc<Broker>, fatal: watch::Sender<Option<String>>) {
     let all = broker.replicas.dirs();
     let timeout = u64::try_from(broker.settings.logs.dir_failure_timeout_ms).unwrap_or(0);
-    let told = broker.lifecycle.told_offline_dirs();
+    let reported = broker.lifecycle.reported_offline_dirs();
     let (mut known, mut since) = (Vec::new(), Instant::now());
     let mut reporter = Reporter::default();
     loop {
@@ -72,11 +72,11 @@ pub(crate) async fn watch(broker: Arc<Broker>, fatal: watch::Sender<Option<Strin
             broker.lifecycle.set_offline_dirs(offline.clone());
             (known, since) = (offline, Instant::now());
         }
-        let is_told = *told.borrow() == known;
+        let is_reported = *reported.borrow() == known;
         let none_left = !all.is_empty() && known.len() == all.len();
-        let why = if none_left && (is_told || since.elapsed() >= LAST_WORDS) {
+        let why = if none_left && (is_reported || since.elapsed() >= LAST_WORDS) {
             Some("every log directory has failed: see above")
-        } else if !is_told && since.elapsed() >= Duration::from_millis(timeout) {
+        } else if !is_reported && since.elapsed() >= Duration::from_millis(timeout) {
             Some("failed to report an offline log directory to the controller")
         } else {
             None
@@ -92,7 +92,7 @@ pub(crate) async fn watch(broker: Arc<Broker>, fatal: watch::Sender<Option<Strin
 /// Where each replica is, and whether it is whole.
 type Pending = BTreeMap<(Uuid, PartitionId), (Uuid, bool)>;
 
-/// Tells the controller of the replicas that come in by `found`, in batches, until it knows them.
+/// Reports the replicas from `found` to the controller, in batches, until it knows them.
 pub(crate) async fn assign(
     broker: Arc<Broker>,
     mut found: mpsc::UnboundedReceiver<Vec<Misplaced>>,
@@ -112,7 +112,7 @@ pub(crate) async fn assign(
         let me = broker.node_id;
         pending.retain(|(topic, p), dir| {
             let state = image.topics().partition(*topic, *p);
-            state.and_then(|p| p.directory(me)).is_some_and(|said| said != dir.0)
+            state.and_then(|p| p.directory(me)).is_some_and(|assigned_dir| assigned_dir != dir.0)
         });
         // Unfencing elects every replica that is in a known directory. An empty one that stands for
         // a lost log must not be among them.
@@ -156,7 +156,7 @@ async fn submit(broker: &Broker, pending: &mut Pending, is_unfenced: bool) -> Re
         broker_epoch,
         assignments,
     });
-    let reply = broker.controller.submit(command, PATIENCE).await.map_err(|e| e.to_string())?;
+    let reply = broker.controller.submit(command, TIMEOUT).await.map_err(|e| e.to_string())?;
     let name = |code: i32| {
         i16::try_from(code).map_or(ErrorCode::UnknownServerError, ErrorCode::from_code).name()
     };

@@ -77,7 +77,7 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
 
 /// What is said where `value` works.
 fn sign(template: &str, value: &str) -> String {
-    let said = match value {
+    let message = match value {
         "compact" => "false, compact: true",
         "compact,delete" => "true, compact: true",
         "snappy" => "Some(Snappy)",
@@ -88,7 +88,7 @@ fn sign(template: &str, value: &str) -> String {
         "0.75" => "750000000",
         plain => plain,
     };
-    template.replace("{}", said)
+    template.replace("{}", message)
 }
 
 /// Keys whose effect another test shows: the file, the test, and the keys.

@@ -30,7 +30,7 @@ use crate::{
         features,
     },
     node::NodeError,
-    os::{PatientFs, access::restrict_to_owner},
+    os::{RetryingFs, access::restrict_to_owner},
     quorum::{CopyFoundBy, Voter, accept_copy, set_aside_corrupt_bootstrap},
     record::bootstrap::{
         BOOTSTRAP_BYTES_MAX, BOOTSTRAP_CHECKPOINT, BootstrapFile, DynamicVoter, FIRST_CHECKPOINT,
@@ -136,7 +136,7 @@ pub(crate) fn open(
     let cache = Arc::new(FileCache::new(files));
     let spare = Arc::clone(&cache);
     let relieve = move || spare.release_half();
-    let fs: &Arc<dyn Fs> = &(Arc::new(PatientFs::new(Arc::clone(fs), relieve)) as _);
+    let fs: &Arc<dyn Fs> = &(Arc::new(RetryingFs::new(Arc::clone(fs), relieve)) as _);
     let mut opened = Vec::new();
     let mut offline: Vec<(PathBuf, String)> = Vec::new();
     for path in &config.log_dirs {
@@ -246,7 +246,7 @@ pub(crate) fn check_metadata_is_there(
     Err(NodeError::NoMetadata { log: config.metadata_log_dir.join(METADATA_LOG), partitions })
 }
 
-/// Directories that were formatted without an id get one, and their file is written anew.
+/// Directories that were formatted without an id get one, and their file is rewritten.
 fn complete_ids(
     identity: &Identity,
     config: &ServerConfig,

@@ -28,14 +28,15 @@ pub(super) async fn run(broker: Arc<Broker>, mut unreachable: watch::Receiver<Ve
     // Without a witness's word, only the end of its session lets the controller replace it.
     let session = ms(broker.settings.cluster.session_timeout_ms).max(silence + UNREACHABLE_SILENCE);
     let table = &broker.replicas;
-    let mut answered = broker.lifecycle.answered();
+    let mut last_response = broker.lifecycle.last_response();
     loop {
-        let unanswered = answered.borrow_and_update().map_or(Duration::ZERO, |at| at.elapsed());
+        let silent_for =
+            last_response.borrow_and_update().map_or(Duration::ZERO, |at| at.elapsed());
         let mut silent: BTreeSet<_> = unreachable.borrow_and_update().iter().copied().collect();
-        let is_suspicious = !silent.is_empty() || unanswered >= session;
+        let is_suspicious = !silent.is_empty() || silent_for >= session;
 
         silent.retain(|id| isolation::is_silent(table, *id, UNREACHABLE_SILENCE));
-        if unanswered >= session {
+        if silent_for >= session {
             let image = broker.image();
             let alive = image.brokers().iter().filter(|b| !b.fenced).map(|b| b.id);
             let others = alive.filter(|id| *id != broker.node_id);
@@ -58,12 +59,12 @@ pub(super) async fn run(broker: Arc<Broker>, mut unreachable: watch::Receiver<Ve
 
         let pause = match is_suspicious {
             true => CHECK_INTERVAL.saturating_sub(began.elapsed()),
-            false => session - unanswered,
+            false => session - silent_for,
         };
         tokio::select! {
             () = sleep(pause) => {}
             Ok(()) = unreachable.changed() => {}
-            Ok(()) = answered.changed(), if is_suspicious => {}
+            Ok(()) = last_response.changed(), if is_suspicious => {}
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         Backoff,
         ports::{Clock, Fs},
     },
-    config::{ServerConfig, kerberos::KerberosTerms, oauth::TokenTerms},
+    config::{ServerConfig, kerberos::KerberosConfig, oauth::TokenConfig},
     net::{self, fetch::introspection::Introspector},
     preflight::keytab,
     security::oauth::KeySet,
@@ -58,26 +58,26 @@ pub(crate) async fn start(
 ) -> Result<Reading, String> {
     for listener in &config.listeners {
         let name = &listener.endpoint.name;
-        let Some(terms) = listener.sasl.as_ref().and_then(|s| s.tokens.as_ref()) else { continue };
-        let opened = Introspector::open(terms, fs).await;
+        let Some(opts) = listener.sasl.as_ref().and_then(|s| s.tokens.as_ref()) else { continue };
+        let opened = Introspector::open(opts, fs).await;
         if let Some(introspector) = opened.map_err(|why| format!("listener {name}: {why}"))? {
             issuers.set_introspector(name, introspector);
         }
     }
-    let mut urls = BTreeMap::<&str, &TokenTerms>::new();
-    for terms in config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.tokens.as_ref()) {
-        let Some(url) = &terms.keys else { continue };
+    let mut urls = BTreeMap::<&str, &TokenConfig>::new();
+    for opts in config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.tokens.as_ref()) {
+        let Some(url) = &opts.keys else { continue };
         // Listeners with the same URL share its keys, which must be fresh enough for all.
-        let chosen = urls.entry(url).or_insert(terms);
-        if terms.refresh < chosen.refresh {
-            *chosen = terms;
+        let chosen = urls.entry(url).or_insert(opts);
+        if opts.refresh < chosen.refresh {
+            *chosen = opts;
         }
     }
     let (first_loads, pending) = watch::channel(());
-    let spawn = |(url, terms): (&str, &TokenTerms)| {
+    let spawn = |(url, opts): (&str, &TokenConfig)| {
         let loader = JwksLoader {
             url: url.to_owned(),
-            terms: terms.clone(),
+            opts: opts.clone(),
             fs: Arc::clone(fs),
             clock: Arc::clone(clock),
             issuers: Arc::clone(issuers),
@@ -92,22 +92,22 @@ pub(crate) async fn start(
              is. Check the JWKS endpoint and the name servers"
         );
     }
-    for terms in config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.kerberos.as_ref()) {
-        issuers.renew(&terms.keytab, keytab(terms, &**fs)?);
-        let (terms, fs, issuers) = (terms.clone(), Arc::clone(fs), Arc::clone(issuers));
-        all.push(tokio::spawn(follow_keytab(terms, fs, issuers)).abort_handle());
+    for opts in config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.kerberos.as_ref()) {
+        issuers.renew(&opts.keytab, keytab(opts, &**fs)?);
+        let (opts, fs, issuers) = (opts.clone(), Arc::clone(fs), Arc::clone(issuers));
+        all.push(tokio::spawn(follow_keytab(opts, fs, issuers)).abort_handle());
     }
     Ok(Reading(all))
 }
 
-async fn follow_keytab(terms: KerberosTerms, fs: Arc<dyn Fs>, issuers: Arc<Issuers>) {
+async fn follow_keytab(opts: KerberosConfig, fs: Arc<dyn Fs>, issuers: Arc<Issuers>) {
     loop {
         sleep(LOOK_INTERVAL).await;
-        let (asked, fs) = (terms.clone(), Arc::clone(&fs));
-        match spawn_blocking(move || keytab(&asked, &*fs)).await {
-            Ok(Ok(new)) if issuers.keytab(&terms.keytab).is_none_or(|old| *old != new) => {
-                tracing::info!("Reloaded the keytab {}", terms.keytab);
-                issuers.renew(&terms.keytab, new);
+        let (requested, fs) = (opts.clone(), Arc::clone(&fs));
+        match spawn_blocking(move || keytab(&requested, &*fs)).await {
+            Ok(Ok(new)) if issuers.keytab(&opts.keytab).is_none_or(|old| *old != new) => {
+                tracing::info!("Reloaded the keytab {}", opts.keytab);
+                issuers.renew(&opts.keytab, new);
             }
             Ok(Err(why)) => {
                 tracing::error!("Failed to reload the keytab; keeping the old keys: {why}")
@@ -120,7 +120,7 @@ async fn follow_keytab(terms: KerberosTerms, fs: Arc<dyn Fs>, issuers: Arc<Issue
 /// Keeps the keys of one JWKS endpoint current.
 struct JwksLoader {
     url: String,
-    terms: TokenTerms,
+    opts: TokenConfig,
     fs: Arc<dyn Fs>,
     clock: Arc<dyn Clock>,
     issuers: Arc<Issuers>,
@@ -142,15 +142,15 @@ impl JwksLoader {
                 _ = timeout(backoff.next_delay(), requested).await;
             } else {
                 backoff.reset();
-                _ = timeout(self.terms.refresh, requested).await;
+                _ = timeout(self.opts.refresh, requested).await;
             }
             result = self.load().await;
         }
     }
 
     async fn load(&self) -> Result<(), String> {
-        let (url, tls) = (&self.url, &self.terms.tls);
-        let authorization = net::fetch::authorization(&self.terms, &self.fs).await?;
+        let (url, tls) = (&self.url, &self.opts.tls);
+        let authorization = net::fetch::authorization(&self.opts, &self.fs).await?;
         let authorization = authorization.as_deref();
         let document =
             net::fetch::fetch_authorized(url, authorization, tls, &self.fs, DOCUMENT_MAX);

@@ -39,7 +39,7 @@ pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Broker, stopping: &watch::
     tasks.spawn(handovers.run(lifecycle.wanted_leaders()));
 
     let session = Duration::from_millis(config.cluster.session_timeout_ms.try_into().unwrap_or(0));
-    cut_off_driver::start(tasks, table(), lifecycle.answered(), session, stopping.clone());
+    cut_off_driver::start(tasks, table(), lifecycle.last_response(), session, stopping.clone());
     let lease = lease_driver::run(table(), lifecycle.lease(), broker.published.subscribe());
     tasks.spawn_on(lease, &threads::control());
 

@@ -16,18 +16,18 @@ use crate::{
         CleanEntry, DirState, FoundPartition, Log, LogError,
         dir::created,
         gate::Reason,
-        integrity::{Elsewhere, FiledEpochs, Manifest, outline, skip_gaps},
-        names::Fate,
+        integrity::{FiledEpochs, Manifest, OtherCopies, outline, skip_gaps},
+        names::LeftoverKind,
     },
     metadata::{Image, backup::Backups},
     node::moved::{self, Settled},
     record::retain::placeholder,
     replica::{
         dirs::space_driver,
+        maintenance_driver,
         partition::{Partition, made_durable},
         settings::{PartitionSettings, Writers},
         table::ReplicaTable,
-        upkeep_driver,
     },
 };
 
@@ -65,7 +65,7 @@ pub fn load_all(
                 dir.log_dir.path().display()
             );
         }
-        // A failure takes the directory offline, and is told of then.
+        // A failure takes the directory offline, and is reported then.
         _ = dir.log_dir.take_marker();
     }
     for (dir, manifest) in manifests.iter().enumerate() {
@@ -81,14 +81,14 @@ pub fn load_all(
             belonging_here(table, dir, &manifests[dir], image).filter(|tp| found.insert(*tp));
         let promoted = settled.promoted.iter().filter(|(at, _)| *at == dir).map(|(_, tp)| tp);
         let unlisted = promoted.chain(lost).cloned().collect();
-        let here = Home { table, dir, state, manifest: &manifests[dir], image };
+        let here = FoundDir { table, dir, state, manifest: &manifests[dir], image };
         plans.push(plan(&here, unlisted, &settled, settings));
     }
     table.recovery.found(plans.iter().map(VecDeque::len).sum());
     std::thread::scope(|scope| {
         for (dir, (state, jobs)) in states.iter().zip(plans).enumerate() {
             let (log_dir, manifests) = (&table.dirs()[dir].log_dir, &manifests[..]);
-            // A failure takes the directory offline, and is told of then.
+            // A failure takes the directory offline, and is reported then.
             let settle = move || _ = log_dir.settle();
             if threads_per_dir == 0 {
                 if !state.clean {
@@ -128,9 +128,9 @@ pub fn load_all(
     }
     // What recovery has cut must not be looked for again.
     if table.all().iter().any(|slot| slot.checkpoint_due()) {
-        upkeep_driver::write_recovery_points(table);
+        maintenance_driver::write_recovery_points(table);
     } else {
-        upkeep_driver::write_manifests(table);
+        maintenance_driver::write_manifests(table);
     }
 }
 
@@ -141,7 +141,7 @@ fn warn_of_short_logs(table: &ReplicaTable, state: &DirState, image: &Image) {
         let partition = image.topics().by_name(&tp.topic).and_then(|t| t.partition(tp.partition));
         let slot = table.by_name(&tp.topic, tp.partition);
         // The high watermark starts from the checkpoint, but not above the log end offset.
-        let end = slot.map_or(0, |slot| slot.standing(table.clock.now()).high_watermark);
+        let end = slot.map_or(0, |slot| slot.status(table.clock.now()).high_watermark);
         let checkpointed = state.checkpointed_end(tp);
         if end < checkpointed && partition.is_some_and(|p| p.has_replica(table.node_id)) {
             tracing::warn!(
@@ -164,7 +164,8 @@ fn belonging_here<'a>(
 ) -> impl Iterator<Item = &'a TopicPartition> {
     manifest.logs.iter().filter_map(move |(tp, entry)| {
         let topic = image.topics().by_id(entry.topic_id).filter(|t| t.name == tp.topic);
-        let topic = topic.filter(|_| table.shelf_of((entry.topic_id, tp.partition)).is_none())?;
+        let topic =
+            topic.filter(|_| table.trash_dir_of((entry.topic_id, tp.partition)).is_none())?;
         let assigned = topic.partition(tp.partition)?.directory(table.node_id)?;
         (assigned.is_reserved() || assigned == table.dirs()[dir].id).then_some(tp)
     })
@@ -186,7 +187,7 @@ fn drop_reassigned(table: &ReplicaTable, dir: usize, manifest: &Manifest, image:
     }
 }
 
-/// Takes over the shelved logs that are still of use, and has the other deleted ones removed.
+/// Takes over the trashed logs that are still of use, and has the other deleted ones removed.
 fn settle_deleted(
     table: &ReplicaTable,
     states: &[DirState],
@@ -195,13 +196,13 @@ fn settle_deleted(
 ) {
     for (dir, state) in table.dirs().iter().zip(states) {
         let (log_dir, now) = (&dir.log_dir, table.clock.now().mono);
-        for leftover in state.leftovers.iter().filter(|l| l.fate == Fate::Delete) {
+        for leftover in state.leftovers.iter().filter(|l| l.fate == LeftoverKind::Delete) {
             let key = leftover.id().map(|id| (id, leftover.tp.partition));
-            if let Some(key) = key.filter(|key| table.keeps_shelved(*key, image)) {
-                log_dir.adopt_shelved(key, leftover.name.clone());
+            if let Some(key) = key.filter(|key| table.keeps_trashed(*key, image)) {
+                log_dir.adopt_trashed(key, leftover.name.clone());
                 continue;
             }
-            // Nothing tells how much of the delay had passed.
+            // It is unknown how much of the delay had passed.
             let delay = settings(&leftover.tp.topic).log.file_delete_delay_ms;
             let due = now.after_ms(delay);
             let Some(key) = key.filter(|(id, _)| image.topics().by_id(*id).is_some()) else {
@@ -210,9 +211,9 @@ fn settle_deleted(
             };
 
             // The replica may be assigned back, and a later start must not adopt what is left of it.
-            log_dir.adopt_shelved(key, leftover.name.clone());
+            log_dir.adopt_trashed(key, leftover.name.clone());
             let logs = [(key, table.entropy.uuid())];
-            if let Err(e) = log_dir.delete_shelved(&logs, Reason::Resumed, due) {
+            if let Err(e) = log_dir.delete_trashed(&logs, Reason::Resumed, due) {
                 tracing::warn!(dir = dir.name, "Failed to remove {}: {e}", leftover.name);
             }
         }
@@ -220,7 +221,7 @@ fn settle_deleted(
 }
 
 /// One log directory as it was found.
-struct Home<'a> {
+struct FoundDir<'a> {
     table: &'a ReplicaTable,
     dir: usize,
     state: &'a DirState,
@@ -229,18 +230,18 @@ struct Home<'a> {
 }
 
 fn plan(
-    here: &Home<'_>,
+    here: &FoundDir<'_>,
     unlisted: Vec<TopicPartition>,
     settled: &Settled,
     settings: &mut dyn FnMut(&str) -> Arc<PartitionSettings>,
 ) -> VecDeque<Job> {
-    let Home { table, dir, state, image, .. } = *here;
+    let FoundDir { table, dir, state, image, .. } = *here;
     let mut jobs = VecDeque::new();
     let mut cache: BTreeMap<Arc<str>, Arc<PartitionSettings>> = BTreeMap::new();
     let unlisted = unlisted.into_iter().map(|tp| FoundPartition { tp, known: None });
     let found = state.partitions.iter().cloned().chain(unlisted);
-    let strangers = !state.partitions.is_empty() && !knows_any(table, dir, state, image);
-    if strangers {
+    let is_foreign = !state.partitions.is_empty() && !knows_any(table, dir, state, image);
+    if is_foreign {
         tracing::error!(
             dir = table.dirs()[dir].name,
             partitions = state.partitions.len(),
@@ -268,7 +269,7 @@ fn plan(
             t.partition(found.tp.partition).is_some_and(|p| p.has_replica(table.node_id))
         });
         let Some(topic) = mine else {
-            if strangers || owner.is_some() {
+            if is_foreign || owner.is_some() {
                 table.dirs()[dir].log_dir.note_stray(&found.tp.to_string());
             } else if is_later && here.was_moved_away(&found.tp) {
                 here.delete(&found.tp, settings(&found.tp.topic).log.file_delete_delay_ms);
@@ -315,11 +316,11 @@ fn open(
     let config = Arc::clone(&job.settings.log);
     // A log that was moved by hand must still hold what its old directory recorded.
     let has_log = |at: &usize| manifests[*at].has(&job.tp, job.topic_id);
-    let old_homes = (0..states.len()).filter(|at| states[*at].clean && job.known.is_none());
-    let home = std::iter::once(dir).chain(old_homes).find(has_log);
-    let (state, manifest) = (&states[home.unwrap_or(dir)], &manifests[home.unwrap_or(dir)]);
+    let old_dirs = (0..states.len()).filter(|at| states[*at].clean && job.known.is_none());
+    let found_in = std::iter::once(dir).chain(old_dirs).find(has_log);
+    let (state, manifest) = (&states[found_in.unwrap_or(dir)], &manifests[found_in.unwrap_or(dir)]);
     let (init, mut expected) = manifest.plan(state, &job.tp, Some(job.topic_id), job.known, config);
-    expected.is_topic_id_certain = home.is_some();
+    expected.is_topic_id_certain = found_in.is_some();
     let log_dir = Arc::clone(&table.dirs()[dir].log_dir);
     // A copy's metadata and epoch files may be much older than its segments.
     expected.epoch_max = job.leader_epoch.filter(|_| !log_dir.is_copy());
@@ -364,7 +365,8 @@ fn open(
             table.add(&job.tp, job.topic_id, dir, partition);
         }
         Err(LogError::InconsistentTopicId { .. }) => {
-            let here = Home { table, dir, state: &states[dir], manifest: &manifests[dir], image };
+            let here =
+                FoundDir { table, dir, state: &states[dir], manifest: &manifests[dir], image };
             here.set_aside(&job.tp, "it belongs to another topic of the same name");
         }
         Err(e) => tracing::error!(partition = %job.tp, "Failed to open the log: {e}"),
@@ -372,16 +374,16 @@ fn open(
 }
 
 /// Where else than on this broker `image` has the records of a partition.
-pub(crate) fn elsewhere(image: &Image, topic_id: Uuid, tp: &TopicPartition) -> Elsewhere {
+pub(crate) fn elsewhere(image: &Image, topic_id: Uuid, tp: &TopicPartition) -> OtherCopies {
     if image.topics().partition(topic_id, tp.partition).is_none_or(|p| p.replicas.len() > 1) {
-        return Elsewhere::Replicas;
+        return OtherCopies::Replicas;
     }
     let head = image.tiers().heads().get(&(topic_id, tp.partition)).filter(|head| !head.is_backup);
-    head.map_or(Elsewhere::NOWHERE, |head| Elsewhere::Below(head.end()))
+    head.map_or(OtherCopies::NOWHERE, |head| OtherCopies::Below(head.end()))
 }
 
 /// Skips what a copy lacks between two segments, unless it can be fetched from `elsewhere`.
-fn without_gaps(table: &ReplicaTable, log: Log, elsewhere: Elsewhere) -> Log {
+fn without_gaps(table: &ReplicaTable, log: Log, elsewhere: OtherCopies) -> Log {
     if !log.dir().is_copy() {
         return log;
     }
@@ -410,7 +412,7 @@ fn is_sole_registry_log(image: &Image, job: &Job) -> bool {
         || head.is_some_and(|head| head.is_restoring);
 
     configs.get(PROTECTION).is_some_and(|value| value.trim() == EXCLUSIVE)
-        && elsewhere(image, job.topic_id, &job.tp) == Elsewhere::NOWHERE
+        && elsewhere(image, job.topic_id, &job.tp) == OtherCopies::NOWHERE
         && job.settings.writers == Writers::Clients
         && !is_restoring
 }
@@ -423,7 +425,7 @@ fn mark_lost_end(log: &mut Log, now: Now) -> Result<(), LogError> {
     log.append_follower(&batch, epoch, now).map(drop)
 }
 
-impl Home<'_> {
+impl FoundDir<'_> {
     /// Whether the log of `tp` was a replica in the last run, and the image, which must be a later
     /// state of that run's metadata, has its partition on other brokers.
     fn was_moved_away(&self, tp: &TopicPartition) -> bool {
@@ -460,11 +462,11 @@ impl Home<'_> {
         let log_dir = &table.dirs()[dir].log_dir;
         let id = log_dir.topic_id(tp).ok().flatten().filter(|id| {
             let key = (*id, tp.partition);
-            table.keeps_shelved(key, image) && table.shelf_of(key).is_none()
+            table.keeps_trashed(key, image) && table.trash_dir_of(key).is_none()
         });
         let moved = match id {
             Some(id) => {
-                log_dir.shelve(&[(tp.clone(), id, self.manifest.marks(self.state, tp, id))])
+                log_dir.move_to_trash(&[(tp.clone(), id, self.manifest.marks(self.state, tp, id))])
             }
             None => {
                 tracing::warn!(partition = %tp, "Renaming the directory to *-stray: {why}");
@@ -533,11 +535,11 @@ mod tests {
 
     #[test]
     fn a_shelved_log_loses_its_topic_id_before_it_is_removed() {
-        let (fs, shelved) = (SimFs::new(1), format!("a-0.{}-delete", "01".repeat(16)));
-        fs.create_dir_all(&Path::new("/d").join(&shelved)).unwrap();
+        let (fs, trashed) = (SimFs::new(1), format!("a-0.{}-delete", "01".repeat(16)));
+        fs.create_dir_all(&Path::new("/d").join(&trashed)).unwrap();
 
         let names = after_loading(&fs, vec![Record::Topic { name: "a".into(), id: Uuid([1; 16]) }]);
-        assert!(names.len() == 1 && names[0] != shelved, "{names:?}");
+        assert!(names.len() == 1 && names[0] != trashed, "{names:?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! This broker's part in a mirror (`vltava mirror`), as the settings of all brokers tell of one: its
+//! This broker's part in a mirror (`vltava mirror`), as the settings of all brokers define it: its
 //! leaders of copied topics read from the leaders at the source; and if its id is the lowest of those
 //! that are alive, it looks after the rest. What is to be done there, `vltava_mirror` knows.
 
@@ -19,7 +19,7 @@ use crate::{
         ConfigResource, Endpoint, Record, brokers::Brokers, image::Position, loader::image_of,
         record::RegisterBroker,
     },
-    replica::fetcher::fetch_driver::{FetchTerms, Fetchers},
+    replica::fetcher::fetch_driver::{FetcherConfig, Fetchers},
     server::Broker,
 };
 
@@ -27,16 +27,16 @@ use crate::{
 const PAUSE: Duration = Duration::from_secs(1);
 /// So much longer than the look itself it is.
 const PAUSE_SHARE: u32 = 20;
-/// After so long without an answer nobody knows how far behind a copy is.
+/// After so long without a response nobody knows how far behind a copy is.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// From one look at the source to the next after a switch, at least.
 const WATCH_PAUSE: Duration = Duration::from_secs(4);
 /// What the source's listener is called here.
 const LISTENER: &str = "SOURCE";
 
-/// Starts the tasks. `terms` are those of this cluster's own replication.
-pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>, terms: FetchTerms) {
-    tasks.spawn(read(Arc::clone(broker), terms));
+/// Starts the tasks. `opts` are those of this cluster's own replication.
+pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>, opts: FetcherConfig) {
+    tasks.spawn(read(Arc::clone(broker), opts));
     tasks.spawn(look_after(Arc::clone(broker)));
     tasks.spawn(watch_source(Arc::clone(broker)));
 }
@@ -70,7 +70,7 @@ fn configured(
     broker: &Broker,
     read: fn(&BTreeMap<String, String>) -> Option<Mirror>,
 ) -> Option<Mirror> {
-    if broker.controller.carrier().is_some() {
+    if broker.controller.transport().is_some() {
         return None;
     }
     read(&broker.image().configs().keys_of(&ConfigResource::all_brokers()))
@@ -96,35 +96,37 @@ struct Reader {
     source: Source,
     fetchers: Fetchers,
     /// When the source last said who leads what.
-    heard: Instant,
+    last_contact: Instant,
     /// This side has no epoch that counts there.
     _epoch: watch::Sender<i64>,
 }
 
 impl Reader {
-    fn new(broker: &Broker, terms: &FetchTerms, mirror: Mirror) -> Result<Self, String> {
+    fn new(broker: &Broker, opts: &FetcherConfig, mirror: Mirror) -> Result<Self, String> {
         let source = Source::open(&mirror)?;
-        let terms = FetchTerms {
+        let opts = FetcherConfig {
             listener: LISTENER.to_owned(),
             credentials: source.credentials().clone(),
             from_source: true,
-            ..terms.clone()
+            ..opts.clone()
         };
         let (kept, epoch) = watch::channel(0);
-        let fetchers = Fetchers::new(Arc::clone(&broker.replicas), terms, epoch, Arc::default());
-        Ok(Self { mirror, source, fetchers, heard: Instant::now(), _epoch: kept })
+        let fetchers = Fetchers::new(Arc::clone(&broker.replicas), opts, epoch, Arc::default());
+        Ok(Self { mirror, source, fetchers, last_contact: Instant::now(), _epoch: kept })
     }
 
-    /// Asks who leads what, and has the leaders here follow those.
+    /// Queries the leaders, and has the leaders here follow those.
     async fn follow(&mut self, broker: &Broker) -> Result<(), SourceError> {
         let pinned = pinned(broker);
-        let told = self.source.leaders(pinned.as_deref()).await;
-        let (leaders, result) = match told {
+        let reported = self.source.leaders(pinned.as_deref()).await;
+        let (leaders, result) = match reported {
             Ok(leaders) => {
-                self.heard = Instant::now();
+                self.last_contact = Instant::now();
                 (leaders, Ok(()))
             }
-            Err(e @ SourceError::Failed(_)) if self.heard.elapsed() < SILENCE_MAX => return Err(e),
+            Err(e @ SourceError::Failed(_)) if self.last_contact.elapsed() < SILENCE_MAX => {
+                return Err(e);
+            }
             Err(e) => (Leaders::default(), Err(e)),
         };
         let changes = broker.replicas.mirror(&leaders.partitions);
@@ -155,7 +157,7 @@ fn registered(leaders: Leaders) -> Brokers {
 }
 
 /// Has this broker's leaders of copied topics read what is new at the source.
-async fn read(broker: Arc<Broker>, terms: FetchTerms) {
+async fn read(broker: Arc<Broker>, opts: FetcherConfig) {
     let mut reader: Option<Reader> = None;
     loop {
         let looked = Instant::now();
@@ -175,7 +177,7 @@ async fn read(broker: Arc<Broker>, terms: FetchTerms) {
         if !reader.as_ref().is_some_and(is_same) {
             // Whoever read there before does so no more.
             broker.replicas.mirror(&BTreeMap::new());
-            reader = match Reader::new(&broker, &terms, mirror) {
+            reader = match Reader::new(&broker, &opts, mirror) {
                 Ok(reader) => Some(reader),
                 Err(e) => {
                     tracing::error!("Failed to create a client for the mirror's source: {e}");
@@ -218,12 +220,12 @@ fn own_address(broker: &Broker) -> Result<String, String> {
 }
 
 /// What is done for the mirror as a whole.
-enum Care {
+enum MirrorTasks {
     Copying(Box<Copier>),
     Ending(Box<Ending>),
 }
 
-impl Care {
+impl MirrorTasks {
     fn new(broker: &Broker, mirror: &Mirror) -> Result<Self, String> {
         let (servers, credentials) = (own_address(broker)?, broker.credentials.clone());
         match mirror.stage {
@@ -249,10 +251,10 @@ impl Care {
 
 /// Looks after all but the records, if that is for this broker to do.
 async fn look_after(broker: Arc<Broker>) {
-    let mut care: Option<(Mirror, Care)> = None;
+    let mut mirror_tasks: Option<(Mirror, MirrorTasks)> = None;
     loop {
         if mirror(&broker).is_none() {
-            care = None;
+            mirror_tasks = None;
         }
         let mirror = begun(&broker, mirror).await;
         let (stage, looked) = (mirror.stage, Instant::now());
@@ -260,26 +262,26 @@ async fn look_after(broker: Arc<Broker>) {
         let same = |known: &Mirror| {
             is_ending(known) == is_ending(&mirror) && Mirror { stage, ..known.clone() } == mirror
         };
-        let previous = care.take_if(|(known, _)| !same(known) || !is_first(&broker));
-        let told = match &mut care {
-            Some((_, care)) => care.round(&broker, stage).await,
+        let previous = mirror_tasks.take_if(|(known, _)| !same(known) || !is_first(&broker));
+        let reported = match &mut mirror_tasks {
+            Some((_, mirror_tasks)) => mirror_tasks.round(&broker, stage).await,
             None if !is_first(&broker) => Ok(Vec::new()),
-            None => Care::new(&broker, &mirror).map(|mut new| {
-                if let (Care::Ending(ending), Some((_, Care::Copying(copier)))) =
+            None => MirrorTasks::new(&broker, &mirror).map(|mut new| {
+                if let (MirrorTasks::Ending(ending), Some((_, MirrorTasks::Copying(copier)))) =
                     (&mut new, &previous)
                 {
                     ending.succeed(copier);
                 }
-                care = Some((mirror, new));
+                mirror_tasks = Some((mirror, new));
                 Vec::new()
             }),
         };
-        match told {
+        match reported {
             Ok(notes) => notes.iter().for_each(|note| tracing::warn!("mirror: {note}")),
             Err(e) => tracing::warn!("Failed to synchronize the mirror, retrying: {e}"),
         }
-        match (stage, &mut care) {
-            (Stage::Copying, Some((_, Care::Copying(copier)))) => {
+        match (stage, &mut mirror_tasks) {
+            (Stage::Copying, Some((_, MirrorTasks::Copying(copier)))) => {
                 rest_watching(&broker, copier, looked).await;
             }
             (Stage::Copying, _) => rest(looked).await,

@@ -4,11 +4,11 @@
 mod apply_driver;
 mod boot;
 mod broker;
+mod buffering;
 mod certificates;
 mod dirs;
 #[cfg(test)]
 mod dynamic_test;
-mod holding;
 pub(crate) mod identity;
 mod isolation_driver;
 mod issuers_driver;
@@ -32,5 +32,5 @@ mod usage_driver;
 mod watchers;
 mod witness_driver;
 
-pub use boot::NodeError;
+pub(crate) use boot::NodeError;
 pub(crate) use boot::run;

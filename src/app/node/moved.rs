@@ -16,7 +16,7 @@ use crate::{
         DirState, Leftover, Log, LogInit, Recovery,
         gate::Reason,
         integrity::read_back,
-        names::{self, Fate},
+        names::{self, LeftoverKind},
     },
     metadata::Image,
     replica::{settings::PartitionSettings, table::ReplicaTable},
@@ -35,13 +35,17 @@ pub(super) struct Settled {
 
 /// The topic's id, and the directory that the metadata says; `None` for a partition that is not
 /// this broker's.
-fn said(table: &ReplicaTable, image: &Image, tp: &TopicPartition) -> Option<(Uuid, Option<Uuid>)> {
+fn assigned_dir(
+    table: &ReplicaTable,
+    image: &Image,
+    tp: &TopicPartition,
+) -> Option<(Uuid, Option<Uuid>)> {
     let topic = image.topics().by_name(&tp.topic)?;
     let partition = topic.partition(tp.partition).filter(|p| p.has_replica(table.node_id))?;
     Some((topic.id, partition.directory(table.node_id)))
 }
 
-/// Settles what `states`, the directories' contents, tell of moves.
+/// Settles what `states`, the directories' contents, show of moves.
 pub(super) fn settle(table: &ReplicaTable, states: &[DirState], image: &Image) -> Settled {
     let mut settled = Settled::default();
     let mut homes: BTreeMap<&TopicPartition, Vec<usize>> = BTreeMap::new();
@@ -54,15 +58,15 @@ pub(super) fn settle(table: &ReplicaTable, states: &[DirState], image: &Image) -
         pass_over(table, image, tp, dirs, &mut settled);
     }
     for (dir, state) in states.iter().enumerate() {
-        for copy in state.leftovers.iter().filter(|l| l.fate == Fate::Future) {
+        for copy in state.leftovers.iter().filter(|l| l.fate == LeftoverKind::Future) {
             let tp = &copy.tp;
             let log_dir = &table.dirs()[dir].log_dir;
             let twice = settled.resumed.iter().any(|(_, l)| l.tp == *tp);
-            match (said(table, image, tp), homes.get(tp)) {
+            match (assigned_dir(table, image, tp), homes.get(tp)) {
                 (Some(_), Some(dirs)) if !dirs.contains(&dir) && !twice => {
                     settled.resumed.push((dir, copy.clone()));
                 }
-                (Some((_, said)), None) if said == Some(table.dirs()[dir].id) => {
+                (Some((_, assigned_dir)), None) if assigned_dir == Some(table.dirs()[dir].id) => {
                     log_dir.adopt_future(tp, &copy.name);
                     match log_dir.promote_future(tp) {
                         Ok(()) => settled.promoted.push((dir, tp.clone())),
@@ -98,7 +102,7 @@ fn keep_as_stray(table: &ReplicaTable, dir: usize, copy: &Leftover, why: &str) {
 
     log_dir.adopt_future(&copy.tp, &copy.name);
     match log_dir.set_aside(&copy.tp, unique) {
-        Ok(()) => log_dir.note_stray(&names::doomed_dir(&copy.tp, unique, Fate::Stray)),
+        Ok(()) => log_dir.note_stray(&names::doomed_dir(&copy.tp, unique, LeftoverKind::Stray)),
         Err(e) => tracing::error!(copy = copy.name, "Failed to rename the future replica: {e}"),
     }
 }
@@ -111,12 +115,12 @@ fn pass_over(
     dirs: &[usize],
     settled: &mut Settled,
 ) {
-    let said = said(table, image, tp).and_then(|(_, said)| said);
-    let known = dirs.iter().copied().find(|d| Some(table.dirs()[*d].id) == said);
+    let assigned_dir = assigned_dir(table, image, tp).and_then(|(_, assigned_dir)| assigned_dir);
+    let known = dirs.iter().copied().find(|d| Some(table.dirs()[*d].id) == assigned_dir);
     let stays = known.or_else(|| dirs.first().copied());
     for dir in dirs.iter().copied().filter(|d| Some(*d) != stays) {
         let at = &table.dirs()[dir];
-        // Sizes do not tell a finished move from a replica that began again while this disk was away.
+        // Sizes cannot separate a finished move from a replica recreated while this disk was away.
         let read_back = known.and_then(|known| {
             read_back::compare(tp, &at.log_dir, &table.dirs()[known].log_dir).ok().flatten()
         });
@@ -152,7 +156,7 @@ pub(super) fn resume(
 ) {
     for (dir, copy) in settled.resumed {
         let (log_dir, now) = (&table.dirs()[dir].log_dir, table.clock.now());
-        let slot = said(table, image, &copy.tp)
+        let slot = assigned_dir(table, image, &copy.tp)
             .and_then(|(topic_id, _)| table.by_id(topic_id, copy.tp.partition));
         let Some(slot) = slot else {
             tracing::warn!(

@@ -14,7 +14,7 @@ use crate::{
     },
     record::validate::Validated,
     replica::{
-        partition::Refusal,
+        partition::ApiError,
         table::{ReplicaTable, Slot},
         txn::Origin,
     },
@@ -59,9 +59,9 @@ impl ShardLog for ReplicaOffsetsLog {
         leader_epoch: i32,
         offset: Offset,
     ) -> BoxFuture<'static, Result<Offset, ErrorCode>> {
-        let slot = self.slot(partition).map_err(Refusal::from);
+        let slot = self.slot(partition).map_err(ApiError::from);
         match slot.and_then(|slot| slot.await_committed(leader_epoch, offset)) {
-            Err(refusal) => ready(Err(refusal.code)).boxed(),
+            Err(error) => ready(Err(error.code)).boxed(),
             Ok((high_watermark, None)) => ready(Ok(high_watermark)).boxed(),
             Ok((_, Some(wait))) => {
                 async move { wait.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)) }.boxed()
@@ -83,7 +83,7 @@ impl ShardLog for ReplicaOffsetsLog {
     ) -> BoxFuture<'static, Result<Chunk, ErrorCode>> {
         let read = self.slot(partition).and_then(|slot| {
             let read = slot.read(leader_epoch, offset, max_bytes, self.0.clock.now());
-            let (bytes, high_watermark) = read.map_err(|refusal| refusal.code)?;
+            let (bytes, high_watermark) = read.map_err(|error| error.code)?;
             Ok(Chunk { bytes: bytes.into(), high_watermark })
         });
         ready(read).boxed()
@@ -99,6 +99,6 @@ impl PrunedLog for ReplicaOffsetsLog {
     ) -> Result<(), ErrorCode> {
         let now = self.0.clock.now();
         let done = self.slot(partition)?.delete_records(leader_epoch, before, now);
-        done.map(|_| ()).map_err(|refusal| refusal.code)
+        done.map(|_| ()).map_err(|error| error.code)
     }
 }

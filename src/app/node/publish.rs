@@ -1,5 +1,5 @@
 //! From metadata to the broker, in a fixed order: replicas, coordinators, and last the image that
-//! requests are answered from, so that no client is told of a leader that does not lead yet.
+//! requests are served from, so that no client learns of a leader that does not lead yet.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use crate::{
     coordinator::{
         Coordinators, ShareStates, Transactions,
         group::{consumer::calls::ChangedTopics, offsets::deleted::kept_name},
-        runtime::shell_driver::{Host, Shell},
+        runtime::shards_driver::{CoordinatorRuntime, Host},
     },
     metadata::{
         Delta, Image, PartitionRegistration, ResourceType, Topic, features::TRANSACTION_VERSION,
@@ -67,12 +67,12 @@ impl Publisher {
     }
 
     /// Brings replicas and coordinators in line with `delta`, whose result is `image`. The caller
-    /// then tells the fetchers of the replicas that are returned, and shows the image.
+    /// then notifies the fetchers of the replicas that are returned, and publishes the image.
     #[must_use]
     pub(crate) fn publish(&self, delta: &Delta, image: &Image) -> Vec<Following> {
         let mut settings = Self::settings_of(&self.settings, self.node_id, image);
         let published = self.replicas.publish(delta, image, &mut settings);
-        self.tell_coordinators(delta, image, &published.leadership_changes);
+        self.notify_coordinators(delta, image, &published.leadership_changes);
         self.reconfigure(delta, image, &mut settings);
         match (delta.base().holds_deletion(), image.holds_deletion()) {
             (false, true) => tracing::warn!("Note that {}. To resume, {}", hold::NOTICE, hold::FIX),
@@ -81,7 +81,7 @@ impl Publisher {
         }
         let misplaced = self.replicas.misplaced(delta);
         if !misplaced.is_empty() {
-            self.tell_of_renamed(&misplaced, image);
+            self.log_renamed_dirs(&misplaced, image);
             // Nobody takes them when the broker stops.
             let _ = self.misplaced.send(misplaced);
         }
@@ -96,7 +96,11 @@ impl Publisher {
         let published = self.replicas.dir_recovered(dir, &all, &mut settings);
         // Those that were elected during the stall have failed to load.
         evict_shards(broker, dir);
-        self.tell_coordinators(&Delta::between(image, image), image, &published.leadership_changes);
+        self.notify_coordinators(
+            &Delta::between(image, image),
+            image,
+            &published.leadership_changes,
+        );
         // Nobody takes them when the broker stops.
         _ = self.misplaced.send(self.replicas.misplaced(&all));
         published.following
@@ -104,13 +108,13 @@ impl Publisher {
 
     /// One line for what lies in a directory that had another id when the metadata was written, and
     /// one for what is gone with its directory while no other replica is in sync.
-    fn tell_of_renamed(&self, misplaced: &[Misplaced], image: &Image) {
+    fn log_renamed_dirs(&self, misplaced: &[Misplaced], image: &Image) {
         let dirs = self.replicas.dirs();
         let (mut found, mut lost) = (0, 0);
         for m in misplaced {
             let Some(p) = image.topics().partition(m.topic_id, m.partition) else { continue };
-            let said = p.directory(self.node_id).unwrap_or_default();
-            if said.is_reserved() || dirs.iter().any(|d| d.id == said) {
+            let assigned_dir = p.directory(self.node_id).unwrap_or_default();
+            if assigned_dir.is_reserved() || dirs.iter().any(|d| d.id == assigned_dir) {
                 continue;
             }
             found += usize::from(m.whole);
@@ -132,21 +136,21 @@ impl Publisher {
         }
     }
 
-    fn tell_coordinators(&self, delta: &Delta, image: &Image, changes: &[LeadershipChange]) {
-        self.tell_of_metadata(delta, image);
-        tell_shards(&self.groups, OFFSETS_TOPIC, image, changes);
+    fn notify_coordinators(&self, delta: &Delta, image: &Image, changes: &[LeadershipChange]) {
+        self.notify_metadata_change(delta, image);
+        notify_shards(&self.groups, OFFSETS_TOPIC, image, changes);
         self.transactions.set_transaction_version(image.features().level(TRANSACTION_VERSION));
         if changes.iter().any(|o| o.leads && &*o.topic == TRANSACTIONS_TOPIC) {
             self.transactions.elections_as_of(image.position.offset);
         }
-        tell_shards(&self.transactions, TRANSACTIONS_TOPIC, image, changes);
-        tell_shards(&self.share_states, SHARE_STATE_TOPIC, image, changes);
-        self.tell_share_partitions(delta, image, changes);
-        self.tell_of_deleted(delta, image);
+        notify_shards(&self.transactions, TRANSACTIONS_TOPIC, image, changes);
+        notify_shards(&self.share_states, SHARE_STATE_TOPIC, image, changes);
+        self.notify_share_partitions(delta, image, changes);
+        self.notify_deleted_topics(delta, image);
     }
 
     /// Topics that are kept for undelete lose their share state only when they are purged.
-    fn tell_of_deleted(&self, delta: &Delta, image: &Image) {
+    fn notify_deleted_topics(&self, delta: &Delta, image: &Image) {
         let mut gone: Vec<_> =
             delta.deleted_topics().map(|t| (Arc::clone(&t.name), t.id)).collect();
         let (before, after) = (delta.base().management().deleted(), image.management().deleted());
@@ -167,7 +171,7 @@ impl Publisher {
     }
 
     /// Share partitions go with the partitions that this broker leads no longer.
-    fn tell_share_partitions(&self, delta: &Delta, image: &Image, changes: &[LeadershipChange]) {
+    fn notify_share_partitions(&self, delta: &Delta, image: &Image, changes: &[LeadershipChange]) {
         let removed = RemovedPartitions::of(delta, image, changes);
         if !removed.is_empty() {
             self.share.left(&removed);
@@ -176,7 +180,7 @@ impl Publisher {
 
     /// Groups look at their topics again when these are new, gone, or have other partitions or
     /// replicas than before.
-    fn tell_of_metadata(&self, delta: &Delta, image: &Image) {
+    fn notify_metadata_change(&self, delta: &Delta, image: &Image) {
         let mut changed = ChangedTopics::default();
         for topic in delta.created_topics() {
             changed.created = true;
@@ -249,10 +253,10 @@ fn kept_or_renamed(delta: &Delta) -> bool {
         || renamed(delta).next().is_some()
 }
 
-/// Tells a coordinator how many partitions its topic has, and which of them this broker leads now, or
+/// Notifies a coordinator of its topic's partition count, and of which this broker leads now, or
 /// no longer.
-fn tell_shards<H: Host>(
-    shards: &Shell<H>,
+fn notify_shards<H: Host>(
+    shards: &CoordinatorRuntime<H>,
     topic: &str,
     image: &Image,
     changes: &[LeadershipChange],

@@ -22,7 +22,7 @@ use crate::{
     metadata::{ConfigResource, History, Image},
     net::{PeerClient, PeerConfig},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
-    replica::partition::Refusal,
+    replica::partition::ApiError,
     security::quota::{Limited, rate_of},
     server::{
         Broker,
@@ -87,11 +87,11 @@ impl SchemaValidator for Validator {
         let refuse = |rejection| match rejection {
             Rejection::Invalid(issues) => {
                 let message = issues.first().map(|issue| issue.message.clone());
-                Refusal { code: ErrorCode::InvalidRecord, message, issues }
+                ApiError { code: ErrorCode::InvalidRecord, message, issues }
             }
             // Every client retries this one.
             Rejection::Unavailable(why) => {
-                Refusal { message: Some(why), ..ErrorCode::NotEnoughReplicas.into() }
+                ApiError { message: Some(why), ..ErrorCode::NotEnoughReplicas.into() }
             }
         };
         Some(Box::pin(async move { verdict.await.map_err(refuse) }))

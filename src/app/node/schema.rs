@@ -1,4 +1,4 @@
-//! The configuration table as the controller asks for it, and a topic's settings as its replicas
+//! The configuration table as the controller needs it, and a topic's settings as its replicas
 //! want them: the seam between `config`, `controller` and `replica`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -69,7 +69,7 @@ pub(crate) fn partition_settings(
         timestamp_after_max_ms: config.timestamp_after_max_ms,
         compacted: config.cleanup.compact,
         compression: compression(&config),
-        inflated_bytes_max: Rules::inflated_bytes_for(batch_bytes_max),
+        decompressed_bytes_max: Rules::decompressed_bytes_for(batch_bytes_max),
         record_bytes_max: usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
     };
     let log = LogConfig::new(&config, layers);

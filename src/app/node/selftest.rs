@@ -50,11 +50,11 @@ pub(crate) async fn dial_back(broker: Arc<Broker>) {
     }
 }
 
-/// Sees whether other brokers would believe this one at the address that they are told.
+/// Checks whether other brokers would trust this one at its advertised address.
 async fn shake_hands(broker: &Broker, socket: TcpStream, host: &str, port: u16) {
     let Some(tls) = &broker.credentials.tls else { return };
     let shaken = handshake::connect(socket, host, tls);
-    if let Ok(Err(Failure::Refused(why))) = tokio::time::timeout(TIMEOUT, shaken).await {
+    if let Ok(Err(Failure::Rejected(why))) = tokio::time::timeout(TIMEOUT, shaken).await {
         tracing::warn!(
             "advertised.listeners: other brokers would not trust this broker at the advertised \
              address {host}:{port}: {why}"

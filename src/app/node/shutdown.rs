@@ -8,8 +8,8 @@ use crate::{
     base::{ErrorCode, blocking::CHECK_INTERVAL},
     controller::BrokerState,
     log::LogDir,
-    node::{boot::RunningNode, broker::RunningBroker, holding, signals::Signals},
-    replica::{handover, table::ReplicaTable, upkeep_driver},
+    node::{boot::RunningNode, broker::RunningBroker, buffering, signals::Signals},
+    replica::{handover, maintenance_driver, table::ReplicaTable},
     server::Broker,
 };
 
@@ -39,9 +39,9 @@ pub(crate) async fn stop(mut node: RunningNode, signals: &mut Signals) {
     if let Some(broker) = node.broker.take() {
         stop_broker(broker, &dirs, signals).await;
     } else {
-        // A broker follows its leaders before its startup completes, and may have held appends.
+        // A broker follows its leaders before its startup completes, and may have buffered appends.
         let dirs_to_close = dirs.clone();
-        let closing = tokio::task::spawn_blocking(move || holding::close(&dirs_to_close));
+        let closing = tokio::task::spawn_blocking(move || buffering::close(&dirs_to_close));
         unless_stalled(&dirs, closing).await;
     }
     unless_stalled(&dirs, Box::pin(stop_metadata(node))).await;
@@ -107,7 +107,7 @@ async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut
                 unless_stalled(dirs, listener.stop(IN_FLIGHT_MAX)).await;
             }
         } => {}
-        () = turn_away(&replicas) => {}
+        () = reject_waiting(&replicas) => {}
     }
     broker.groups.stop();
     broker.transactions.stop();
@@ -124,7 +124,7 @@ async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut
     replicas.mirror(&BTreeMap::new());
     unless_stalled(dirs, tokio::task::spawn_blocking(move || cleaner.stop())).await;
     let closed = tokio::task::spawn_blocking(move || {
-        upkeep_driver::close_responsive(&replicas, epoch);
+        maintenance_driver::close_responsive(&replicas, epoch);
         if replicas.dirs().iter().any(|dir| dir.log_dir.is_stalled()) {
             // Dropping the table would join the directory's sync threads.
             std::mem::forget(replicas);
@@ -138,7 +138,7 @@ async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut
 
 /// Nobody moved the leaders of partitions that this broker leads still, and their followers may be
 /// gone: producers that wait for them are sent elsewhere. Never ends.
-async fn turn_away(replicas: &ReplicaTable) {
+async fn reject_waiting(replicas: &ReplicaTable) {
     loop {
         tokio::time::sleep(COMMITTED_MAX).await;
         for slot in replicas.stored() {

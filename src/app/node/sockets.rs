@@ -56,18 +56,18 @@ pub(crate) async fn bind(
     for (position, l) in all {
         let at = &l.endpoint;
         let name: Arc<str> = at.name.as_str().into();
-        let mut terms = ListenerConfig::new(Arc::clone(&name), at.host.clone(), at.port);
-        terms.backlog = size(config.net.backlog).unwrap_or(50);
+        let mut opts = ListenerConfig::new(Arc::clone(&name), at.host.clone(), at.port);
+        opts.backlog = size(config.net.backlog).unwrap_or(50);
         // Kafka's default of 100 KiB would cut a fetch into many small pieces: unless a size was
-        // asked for, the system tunes it.
-        let asked = |key: &str, bytes: i32| config.layers.given(key).and_then(|_| size(bytes));
+        // configured, the system tunes it.
+        let given = |key: &str, bytes: i32| config.layers.given(key).and_then(|_| size(bytes));
         let net = &config.net;
-        terms.send_buffer_bytes = asked("socket.send.buffer.bytes", net.send_buffer_bytes);
-        terms.receive_buffer_bytes = asked("socket.receive.buffer.bytes", net.receive_buffer_bytes);
-        terms.congestion_control.clone_from(&l.congestion_control);
-        terms.conn = conn_limits(config);
-        terms.tls = certificates.server(&at.name);
-        bound.insert(position, (Listener::bind(terms).await?, name));
+        opts.send_buffer_bytes = given("socket.send.buffer.bytes", net.send_buffer_bytes);
+        opts.receive_buffer_bytes = given("socket.receive.buffer.bytes", net.receive_buffer_bytes);
+        opts.congestion_control.clone_from(&l.congestion_control);
+        opts.conn = conn_limits(config);
+        opts.tls = certificates.server(&at.name);
+        bound.insert(position, (Listener::bind(opts).await?, name));
     }
 
     let (listeners, names) = bound.into_values().unzip();
@@ -111,19 +111,19 @@ pub(crate) fn open_controller(
     metadata: &dyn MetadataSource,
     requests: Option<Arc<Requests>>,
 ) -> (KafkaConnections, ListenerHandle) {
-    let mut terms = ListenerConfig::new(listener, "", address.port());
-    terms.conn = conn_limits(config);
+    let mut opts = ListenerConfig::new(listener, "", address.port());
+    opts.conn = conn_limits(config);
     let (to, accepted) = mpsc::channel(ACCEPTED_MAX);
     let service = Clients::of_controller(Arc::clone(controller)).counted_in(requests);
     let service = Arc::new(service);
     let quota = Arc::default();
     follow_limits(&quota, controller, metadata);
-    let asked = usize::try_from(config.net.queued_max_request_bytes).ok().filter(|n| *n > 0);
-    let memory = net::memory::within(Budget::new(asked.unwrap_or(CONTROLLER_MEMORY_BYTES)), 0);
+    let requested = usize::try_from(config.net.queued_max_request_bytes).ok().filter(|n| *n > 0);
+    let memory = net::memory::within(Budget::new(requested.unwrap_or(CONTROLLER_MEMORY_BYTES)), 0);
     let shared = Shared { memory: Arc::new(memory), quota };
     let runtime = threads::requests();
     let _entered = runtime.enter();
-    let handle = serve_accepted(terms, address, accepted, service, shared);
+    let handle = serve_accepted(opts, address, accepted, service, shared);
     let connections: KafkaConnections = Arc::new(move |stream, peer| {
         if to.try_send((stream, peer)).is_err() {
             tracing::debug!(%peer, "Closing connection: accept queue full or listener stopping");

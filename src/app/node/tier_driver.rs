@@ -23,7 +23,7 @@ use crate::{
     metadata::{Image, ResourceType, backup::Backups, tiers::is_tiered},
     net::bucket,
     pb::tier::{Backup, Commit, Config, Offsets},
-    replica::{table::ReplicaTable, tiered::driver::is_janitor},
+    replica::{table::ReplicaTable, tiered::driver::runs_cleanup},
     sched::memory::Plan,
     server::{Broker, context},
     tier::{
@@ -180,7 +180,7 @@ fn offsets(broker: &Broker, image: &Image) -> [Shards; 2] {
     };
     let committed = || {
         let mut all = Vec::new();
-        for g in broker.groups.standing() {
+        for g in broker.groups.status() {
             let shard = broker.groups.partition_of(&g.group);
             for (topic, id, partition, offset) in g.committed_by_id() {
                 all.push((shard, commit(&g.group, topic, id, partition, offset)));
@@ -223,7 +223,7 @@ async fn upload_changes(
         let backup = || backup_of(&seen, &layers, &own.cluster_id, encrypts);
         let coverage = own.replicas.tier_coverage(&seen);
         let defaults = inherited_retention(&layers);
-        (is_janitor(&seen, own.node_id).then(backup), offsets(&own, &seen), coverage, defaults)
+        (runs_cleanup(&seen, own.node_id).then(backup), offsets(&own, &seen), coverage, defaults)
     };
     let (metadata, offsets, coverage, defaults) =
         spawn_blocking(collect).await.map_err(|e| e.to_string())?;

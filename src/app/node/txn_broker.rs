@@ -1,5 +1,5 @@
 //! The broker as transactions see it. Transactions start before the broker is put together, so that
-//! it is told to them late; until then nothing is known.
+//! it is set late; until then nothing is known.
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -30,7 +30,7 @@ pub(crate) struct LateBroker(OnceLock<Weak<Broker>>);
 impl LateBroker {
     /// The broker is put together.
     pub(crate) fn is(&self, broker: &Arc<Broker>) {
-        // It is told once.
+        // It is set once.
         let _ = self.0.set(Arc::downgrade(broker));
     }
 
@@ -99,7 +99,7 @@ impl MarkerSearch for LateBroker {
             let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
             let slot = broker.replicas.by_name(&topic, partition);
             let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
-            slot.lacks_marker(decision, broker.clock.now()).map_err(|refusal| refusal.code)
+            slot.lacks_marker(decision, broker.clock.now()).map_err(|rejection| rejection.code)
         });
         search.map(|found| found.unwrap_or(Err(ErrorCode::UnknownServerError))).boxed()
     }

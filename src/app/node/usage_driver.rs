@@ -1,4 +1,4 @@
-//! Tells the active controller how large this broker's replicas are and how full its disks: the
+//! Reports this broker's replica sizes and disk usage to the active controller: the
 //! input of the balancer, and the signal to purge deleted topics early.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -73,7 +73,7 @@ fn dir_usage(dir: &Dir, image: &Image) -> Option<pb::DirUsage> {
     let log_dir = &dir.log_dir;
     // In the order in which bytes are freed, so that none are missed on their way.
     let mut deleted = BTreeMap::<Uuid, (u64, Vec<PartitionId>)>::new();
-    for ((topic, partition), bytes) in log_dir.shelved() {
+    for ((topic, partition), bytes) in log_dir.trashed() {
         let (sum, partitions) = deleted.entry(topic).or_default();
         *sum += bytes;
         partitions.extend((bytes > 0).then_some(partition));
@@ -111,7 +111,7 @@ fn measure(table: &ReplicaTable, image: &Image, before: &Samples) -> (pb::Report
     let dirs = table.dirs().iter().filter(usable).filter_map(|dir| dir_usage(dir, image));
     let mut report = pb::ReportUsage { dirs: dirs.collect(), ..Default::default() };
     for slot in table.stored().iter().take(REPLICAS_MAX) {
-        let Some(log) = slot.try_standing(now) else { continue };
+        let Some(log) = slot.try_status(now) else { continue };
         let (key, high_watermark, bytes) =
             ((slot.topic_id, slot.partition), log.high_watermark, log.bytes);
         let first =
@@ -164,8 +164,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
         let (leadership, broker_epoch) =
             (*broker.controller.source().leadership().borrow(), *epoch.borrow());
         let is_known = (leadership.epoch, broker_epoch) == (sent.0, sent.1.broker_epoch);
-        let is_heard = leadership.leader.is_some() && broker.controller.carrier().is_none();
-        if !is_heard || broker_epoch < 0 || (is_known && Instant::now() < due) {
+        let is_reachable = leadership.leader.is_some() && broker.controller.transport().is_none();
+        if !is_reachable || broker_epoch < 0 || (is_known && Instant::now() < due) {
             continue;
         }
         let (table, before) = (Arc::clone(&broker.replicas), Arc::clone(&samples));

@@ -1,5 +1,5 @@
 //! Who watches a node: the HTTP listener, which is there before everything else so that a long start can
-//! be followed, and systemd. Both are told how far the node is.
+//! be followed, and systemd. Both get the node's progress.
 
 use std::sync::Arc;
 
@@ -107,7 +107,7 @@ pub(crate) fn started(world: &World) {
 
 /// Also what the node applies at its start is there.
 pub(crate) fn ready() {
-    tell("READY=1\nSTATUS=Running");
+    notify_service_manager("READY=1\nSTATUS=Running");
 }
 
 /// The node begins to stop.
@@ -115,15 +115,15 @@ pub(crate) fn stopping(world: &World) {
     if let Some(subject) = &world.subject {
         subject.begins_to_stop();
     }
-    tell("STOPPING=1\nSTATUS=Shutting down");
+    notify_service_manager("STOPPING=1\nSTATUS=Shutting down");
 }
 
 /// What `systemctl status` shows during a start, which can take long.
 pub(crate) fn status(text: &str) {
-    tell(&format!("STATUS={text}"));
+    notify_service_manager(&format!("STATUS={text}"));
 }
 
-fn tell(state: &str) {
+fn notify_service_manager(state: &str) {
     if let Err(e) = service::notify(state) {
         tracing::warn!("Failed to notify systemd of {state}: {e}");
     }

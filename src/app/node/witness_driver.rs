@@ -16,7 +16,7 @@ use crate::{
     config::ServerConfig,
     metadata::{Endpoint, Image},
     net::{PeerClient, PeerConfig},
-    replica::cut_off_driver::turn_away,
+    replica::cut_off_driver::reject_waiting,
     sched::threads,
     server::{Broker, scheduling::WITNESS_CLIENT_ID},
     wire::{api::versions::ApiVersionsRequest, frame::encode_request},
@@ -40,7 +40,7 @@ pub(super) fn is_enabled(config: &ServerConfig) -> bool {
 
 struct Peer {
     /// `None` until its first response.
-    heard: watch::Receiver<Option<Instant>>,
+    last_contact: watch::Receiver<Option<Instant>>,
     probed_since: Instant,
     task: AbortHandle,
     redial: Arc<Notify>,
@@ -49,18 +49,22 @@ struct Peer {
 async fn probe(
     at: Endpoint,
     config: PeerConfig,
-    heard: watch::Sender<Option<Instant>>,
+    last_contact: watch::Sender<Option<Instant>>,
     redial: Arc<Notify>,
 ) {
     loop {
         tokio::select! {
-            () = keep_probing(&at, &config, &heard) => {}
+            () = keep_probing(&at, &config, &last_contact) => {}
             () = redial.notified() => {}
         }
     }
 }
 
-async fn keep_probing(at: &Endpoint, config: &PeerConfig, heard: &watch::Sender<Option<Instant>>) {
+async fn keep_probing(
+    at: &Endpoint,
+    config: &PeerConfig,
+    last_contact: &watch::Sender<Option<Instant>>,
+) {
     let mut backoff = Backoff::new(PROBE_INTERVAL, RETRY_PAUSE_MAX);
     loop {
         if let Ok(mut peer) = PeerClient::connect(&at.host, at.port, config).await {
@@ -69,7 +73,7 @@ async fn keep_probing(at: &Endpoint, config: &PeerConfig, heard: &watch::Sender<
             while let Ok(frame) = request()
                 && peer.call(frame).await.is_ok()
             {
-                heard.send_replace(Some(Instant::now()));
+                last_contact.send_replace(Some(Instant::now()));
                 backoff = Backoff::new(PROBE_INTERVAL / 2, RETRY_PAUSE_MAX);
                 sleep(PROBE_INTERVAL).await;
             }
@@ -89,7 +93,7 @@ impl Witness {
     /// Probes the brokers that are unfenced in `image`, and no others.
     fn follow(&mut self, image: &Image) {
         let broker = &self.broker;
-        let is_witness = broker.controller.carrier().is_none();
+        let is_witness = broker.controller.transport().is_none();
         let others = image.brokers().alive().filter(|b| is_witness && b.id != broker.node_id);
         let listener = &broker.settings.inter_broker_listener;
         let others: BTreeMap<_, _> =
@@ -105,10 +109,10 @@ impl Witness {
                     credentials: broker.credentials.clone(),
                     ..PeerConfig::default()
                 };
-                let (sender, heard) = watch::channel(None);
+                let (sender, last_contact) = watch::channel(None);
                 let redial = Arc::new(Notify::new());
                 Peer {
-                    heard,
+                    last_contact,
                     probed_since: Instant::now(),
                     task: self.tasks.spawn(probe(at.clone(), config, sender, Arc::clone(&redial))),
                     redial,
@@ -130,7 +134,7 @@ fn log_silent(brokers: &[i32]) {
 /// Probes until the task is dropped. `unreachable` has the silent brokers while no controller
 /// responds either.
 pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<NodeId>>) {
-    let answered = broker.lifecycle.answered();
+    let last_response = broker.lifecycle.last_response();
     let mut witness =
         Witness { broker: Arc::clone(&broker), peers: BTreeMap::new(), tasks: JoinSet::new() };
     let (mut next, mut awake_since) = (Instant::now(), Instant::now());
@@ -148,10 +152,11 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
         let mut silent = Vec::new();
         next = now + PROBE_INTERVAL;
         // A listener that has never responded proves nothing unless this broker reaches another.
-        let can_dial = witness.peers.values().any(|peer| peer.heard.borrow().is_some());
+        let can_dial = witness.peers.values().any(|peer| peer.last_contact.borrow().is_some());
         for (key, peer) in &witness.peers {
-            let heard = peer.heard.borrow().or(can_dial.then_some(peer.probed_since + TIMEOUT));
-            match heard.map(|at| at.max(awake_since) + SILENCE + slack) {
+            let last_contact =
+                peer.last_contact.borrow().or(can_dial.then_some(peer.probed_since + TIMEOUT));
+            match last_contact.map(|at| at.max(awake_since) + SILENCE + slack) {
                 Some(due) if due <= now => silent.push(*key),
                 Some(due) => next = next.min(due),
                 None => {}
@@ -164,7 +169,7 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
             logged = ids;
         }
 
-        let is_alone = answered.borrow().is_some_and(|at| at + CUT_OFF + slack <= now);
+        let is_alone = last_response.borrow().is_some_and(|at| at + CUT_OFF + slack <= now);
         // The old connections would wait for their timeouts. Meanwhile this broker would name healthy
         // ones, and so keep the controller from fencing them early.
         if std::mem::replace(&mut was_alone, is_alone) && !is_alone {
@@ -180,7 +185,7 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
         if is_alone && !silent.is_empty() && turning_away.is_empty() {
             // It takes the locks of partitions.
             let table = Arc::clone(&broker.replicas);
-            let task = async move { turn_away(&table, CUT_OFF + slack) };
+            let task = async move { reject_waiting(&table, CUT_OFF + slack) };
             turning_away.spawn_on(task, &threads::requests());
         }
     }

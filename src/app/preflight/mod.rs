@@ -18,7 +18,7 @@ use crate::{
     },
     config::{
         Layers, ServerConfig,
-        kerberos::KerberosTerms,
+        kerberos::KerberosConfig,
         meta_properties::{META_PROPERTIES, METADATA_LOG},
     },
     os::{
@@ -78,11 +78,11 @@ pub(crate) fn files(config: &ServerConfig) -> Vec<String> {
     let mut out: Vec<String> = config.not_built_yet().iter().map(ToString::to_string).collect();
     out.extend(Certificates::open(config, Arc::new(OsFs)).err().map(|e| e.to_string()));
     let mut tokens = config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.tokens.as_ref());
-    if tokens.any(|terms| terms.keys.is_some()) {
+    if tokens.any(|opts| opts.keys.is_some()) {
         out.extend(check_openssl().err());
     }
     let kerberos = config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.kerberos.as_ref());
-    out.extend(kerberos.filter_map(|terms| keytab(terms, &OsFs).err()));
+    out.extend(kerberos.filter_map(|opts| keytab(opts, &OsFs).err()));
     out.dedup();
     out
 }
@@ -135,11 +135,11 @@ fn own_voter(config: &ServerConfig) -> Option<String> {
 }
 
 /// Reads the keytab of a listener.
-pub(crate) fn keytab(terms: &KerberosTerms, fs: &dyn Fs) -> Result<Keytab, String> {
-    let content = fs.read(Path::new(&terms.keytab), KEYTAB_BYTES_MAX).map_err(|e| e.to_string());
+pub(crate) fn keytab(opts: &KerberosConfig, fs: &dyn Fs) -> Result<Keytab, String> {
+    let content = fs.read(Path::new(&opts.keytab), KEYTAB_BYTES_MAX).map_err(|e| e.to_string());
     let keytab = content.and_then(|content| Keytab::parse(&content));
-    let checked = keytab.and_then(|keytab| keytab.check(&terms.principal).map(|()| keytab));
-    checked.map_err(|why| format!("keytab {}: {why}", terms.keytab))
+    let checked = keytab.and_then(|keytab| keytab.check(&opts.principal).map(|()| keytab));
+    checked.map_err(|why| format!("keytab {}: {why}", opts.keytab))
 }
 
 fn log_file(config: &ServerConfig) -> Option<String> {

@@ -1,5 +1,5 @@
 //! Topics that were tiered after the surviving metadata. Without their config, the records that
-//! have left the disks would be hidden, and a backup would take them for expired. The bucket tells.
+//! have left the disks would be hidden, and look expired to a backup. The bucket shows them.
 //! It also shows restore points that began later: without them in the metadata, no more would be
 //! written, and retention would delete remote segments that they need.
 //!

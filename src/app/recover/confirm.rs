@@ -1,5 +1,5 @@
 //! The end of the deletion hold: what the cluster would delete under its present configs, and the
-//! switch. Brokers may have different defaults, so each is asked about its own replicas. What
+//! switch. Brokers may have different defaults, so each is queried about its own replicas. What
 //! cannot be measured is a gap.
 
 use std::{
@@ -92,7 +92,7 @@ async fn cleanups(
             .filter(|(_, topic)| topic.partitions.iter().any(|p| p.replica_nodes.contains(&id)));
         let names: Vec<_> = held.map(|(name, _)| name.clone()).collect();
         let request = DescribeLogDirsRequest { topics: None };
-        let dirs = client.ask_node(&address(&broker)?, &request).await?;
+        let dirs = client.call_node(&address(&broker)?, &request).await?;
         AdminError::check(dirs.error_code, None)?;
         let mut sizes = BTreeMap::<&str, i64>::new();
         for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
@@ -111,7 +111,7 @@ async fn cleanups(
         if names.is_empty() {
             continue;
         }
-        client.turn_to_node(&broker)?;
+        client.switch_to_node(&broker)?;
         for (name, configs) in topics::configs(client, &names).await? {
             let bytes = sizes.get(&*name).copied().unwrap_or(0);
             all.entry(name).or_default().add(&configs, bytes);

@@ -7,7 +7,7 @@
 //! * the metadata lists its replica as out of sync, or
 //! * its node has older metadata of the same history, which explains the directory.
 //!
-//! Among the directories of a topic a shelved one wins, unless a live one of the same partition was
+//! Among the directories of a topic a trashed one wins, unless a live one of the same partition was
 //! written in a later leader epoch. No choice here removes data: a topic that counts as deleted can
 //! be restored, and its expiry is on hold.
 
@@ -27,7 +27,7 @@ const NAME_CHARS_MAX: usize = 230;
 
 /// What becomes of a topic.
 #[derive(Debug)]
-pub(super) enum Fate {
+pub(super) enum TopicOutcome {
     /// `name` differs from `wanted` if another topic has that name.
     Live {
         name: Arc<str>,
@@ -38,7 +38,7 @@ pub(super) enum Fate {
     },
 }
 
-impl Fate {
+impl TopicOutcome {
     fn live(name: &str) -> Self {
         Self::Live { name: name.into(), wanted: name.into() }
     }
@@ -112,24 +112,24 @@ fn current<'a>(
 }
 
 /// The fate of one topic, as if no other wanted its name.
-fn by_directories(known: Option<&Known>, current: &[(NodeId, &Replica)]) -> Option<Fate> {
-    let (shelved, live): (Vec<_>, Vec<_>) =
+fn by_directories(known: Option<&Known>, current: &[(NodeId, &Replica)]) -> Option<TopicOutcome> {
+    let (trashed, live): (Vec<_>, Vec<_>) =
         current.iter().map(|(_, replica)| *replica).partition(|replica| replica.is_shelved);
-    let mut shelved_epochs = BTreeMap::new();
-    for replica in &shelved {
-        let epoch = shelved_epochs.entry(replica.partition).or_insert(replica.last_epoch);
+    let mut trashed_epochs = BTreeMap::new();
+    for replica in &trashed {
+        let epoch = trashed_epochs.entry(replica.partition).or_insert(replica.last_epoch);
         *epoch = replica.last_epoch.max(*epoch);
     }
     let is_restored = live.iter().any(|replica| {
-        shelved_epochs.get(&replica.partition).is_some_and(|epoch| replica.last_epoch > *epoch)
+        trashed_epochs.get(&replica.partition).is_some_and(|epoch| replica.last_epoch > *epoch)
     });
-    if let Some(first) = shelved.first().filter(|_| !is_restored) {
+    if let Some(first) = trashed.first().filter(|_| !is_restored) {
         let name = known.map_or_else(|| first.topic.as_str().into(), |k| Arc::clone(&k.name));
-        return Some(Fate::Deleted { name });
+        return Some(TopicOutcome::Deleted { name });
     }
     let is_news = |replica: &Replica| known.is_none_or(|known| !known.explains(replica));
     let newest = live.into_iter().max_by_key(|replica| (is_news(replica), replica.last_epoch));
-    newest.map(|replica| Fate::live(&replica.topic))
+    newest.map(|replica| TopicOutcome::live(&replica.topic))
 }
 
 /// The fate of every topic in `image` or on a disk.
@@ -137,10 +137,10 @@ pub(super) fn decide(
     image: &Image,
     surveys: &[Survey],
     on_disk: &BTreeMap<Uuid, Holders<'_>>,
-) -> Result<BTreeMap<Uuid, Fate>, String> {
+) -> Result<BTreeMap<Uuid, TopicOutcome>, String> {
     let older = older_images(image, surveys)?;
     let mut fates: BTreeMap<_, _> =
-        image.topics().iter().map(|topic| (topic.id, Fate::live(&topic.name))).collect();
+        image.topics().iter().map(|topic| (topic.id, TopicOutcome::live(&topic.name))).collect();
     // The directories of the topics that want a name which the metadata does not give them.
     let mut claims = BTreeMap::new();
     for (id, holders) in on_disk {
@@ -148,12 +148,12 @@ pub(super) fn decide(
         let current = current(*id, known.as_ref(), &older, holders);
         let outdated = || {
             let (_, first) = holders.values().flatten().next().filter(|_| known.is_none())?;
-            Some(Fate::Deleted { name: first.topic.as_str().into() })
+            Some(TopicOutcome::Deleted { name: first.topic.as_str().into() })
         };
         let Some(fate) = by_directories(known.as_ref(), &current).or_else(outdated) else {
             continue;
         };
-        if let Fate::Live { name, .. } = &fate
+        if let TopicOutcome::Live { name, .. } = &fate
             && image.topics().id_of(name) != Some(*id)
         {
             claims.insert(*id, (Arc::clone(name), current));
@@ -170,12 +170,12 @@ pub(super) fn decide(
                 directories.iter().any(|(node, r)| known.is_in_sync(*node, r) == Some(true))
             });
         if is_newer {
-            fates.insert(owner, Fate::Deleted { name: Arc::clone(name) });
+            fates.insert(owner, TopicOutcome::Deleted { name: Arc::clone(name) });
         }
     }
-    let name_of = |fate: &Fate| match fate {
-        Fate::Live { name, .. } => Some(Arc::clone(name)),
-        Fate::Deleted { .. } => None,
+    let name_of = |fate: &TopicOutcome| match fate {
+        TopicOutcome::Live { name, .. } => Some(Arc::clone(name)),
+        TopicOutcome::Deleted { .. } => None,
     };
     let unchanged = fates.iter().filter(|(id, _)| !claims.contains_key(*id));
     let mut taken: BTreeSet<_> = unchanged.filter_map(|(_, fate)| name_of(fate)).collect();
@@ -184,7 +184,7 @@ pub(super) fn decide(
         let others = (1..).map(|n| Arc::from(format!("{stem}-recovered-{n}")));
         let mut names = std::iter::once(Arc::clone(&wanted)).chain(others);
         let name = names.find(|name| taken.insert(Arc::clone(name))).unwrap_or_default();
-        fates.insert(id, Fate::Live { name, wanted });
+        fates.insert(id, TopicOutcome::Live { name, wanted });
     }
     Ok(fates)
 }

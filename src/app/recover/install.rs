@@ -8,7 +8,7 @@ use super::{Outcome, at};
 use crate::{
     base::{TopicPartition, ports::Fs},
     config::{ServerConfig, meta_properties::METADATA_LOG},
-    log::names::{Fate, doomed_dir},
+    log::names::{LeftoverKind, doomed_dir},
     node::identity::RECOVERY_STAGING,
     os::access::restrict_to_owner,
     quorum::{begin_with, read_at_rest, salvage},
@@ -45,7 +45,7 @@ pub(crate) fn install(
         _ = [&next, &current].map(|log| restrict_to_owner(log));
         if fs.stat(&current).map_err(at(&current))?.is_some() {
             let old = TopicPartition::new("__cluster_metadata", 0);
-            let kept = dir.join(doomed_dir(&old, outcome.history.id, Fate::Stray));
+            let kept = dir.join(doomed_dir(&old, outcome.history.id, LeftoverKind::Stray));
             fs.rename(&current, &kept).and_then(|()| fs.sync_dir(dir)).map_err(at(&current))?;
         }
         fs.rename(&next, &current).and_then(|()| fs.sync_dir(dir)).map_err(at(&next))?;

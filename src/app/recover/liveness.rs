@@ -96,7 +96,7 @@ mod tests {
     #[tokio::test]
     async fn failing_dns_is_no_lost_quorum_but_a_deleted_name_is() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        for (controllers, refusal) in [
+        for (controllers, rejection) in [
             (["own", "failing", "failing"], Some("may be running")),
             (["own", "running", "failing"], Some("DNS fails (no response)")),
             (["own", "running", "running"], Some("is running")),
@@ -114,8 +114,8 @@ mod tests {
                 statuses.push((controller.to_owned(), probe(look_up, controller == "own").await));
             }
 
-            match (judge(&statuses), refusal) {
-                (Err(error), Some(refusal)) => assert!(error.contains(refusal), "{error}"),
+            match (judge(&statuses), rejection) {
+                (Err(error), Some(rejection)) => assert!(error.contains(rejection), "{error}"),
                 (Ok(()), None) => {}
                 (verdict, _) => panic!("{controllers:?}: {verdict:?}"),
             }

@@ -1,7 +1,7 @@
 //! A mirror in the surviving metadata. If it was promoted since, resuming it would truncate all
 //! that clients have written to the source's log end.
 //!
-//! The disks tell: copied batches keep the source's leader epochs, and whatever is written here has
+//! The disks show it: copied batches keep the source's leader epochs, and what is written here has
 //! one from `Origin::first_epoch` on. A mirror ends for all its topics at once.
 
 use std::sync::Arc;

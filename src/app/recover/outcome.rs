@@ -96,7 +96,7 @@ fn newest(surveys: &[Survey]) -> Result<(&Survey, Image), String> {
     }
     let best = candidates.into_iter().max_by_key(|(survey, history, known)| {
         let generation = history.map_or(0, |history| history.generation);
-        // Older versions do not tell one history from another.
+        // Older versions do not distinguish histories.
         let is_related = history.is_some() || *known > 0;
         (generation, scores.get(history).copied(), is_related, survey.position)
     });

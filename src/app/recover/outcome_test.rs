@@ -161,7 +161,7 @@ fn a_name_goes_to_the_topic_that_had_it_last() {
     let named = |name: &str, id| (name.to_owned(), id);
     let (first, second) = (("t", T, 0, 0, 10), ("t", again, 0, 0, 60));
     let recreated = (vec![named("t", again)], vec![T]);
-    // The old logs are shelved, removed, or on a broker that missed the deletion.
+    // The old logs are trashed, removed, or on a broker that missed the deletion.
     assert_eq!(topics(&[node(1, &old, &[("shelved", T, 0, 0, 10), second])]), recreated);
     assert_eq!(topics(&[node(1, &old, &[]), node(2, &old, &[second])]), recreated);
     assert_eq!(topics(&[node(1, &old, &[second]), node(2, &old, &[first])]), recreated);

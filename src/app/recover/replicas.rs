@@ -12,7 +12,7 @@ use crate::{
     config::meta_properties::METADATA_LOG,
     log::{
         Scanner,
-        names::{self, Fate, doomed_dir},
+        names::{self, LeftoverKind, doomed_dir},
     },
     record::batch::check_crc,
 };
@@ -57,14 +57,14 @@ fn last_batch(fs: &dyn Fs, file: &Path, from: u64) -> io::Result<Option<(LeaderE
     Ok(last)
 }
 
-fn tail(fs: &dyn Fs, folder: &Path) -> io::Result<(LeaderEpoch, Offset)> {
-    let files = fs.read_dir(folder)?;
+fn tail(fs: &dyn Fs, partition_dir: &Path) -> io::Result<(LeaderEpoch, Offset)> {
+    let files = fs.read_dir(partition_dir)?;
     let segments = files.iter().filter_map(|file| names::parse_file(&file.name));
     let bases: Vec<_> =
         segments.filter(|(_, kind)| *kind == names::LOG).map(|(at, _)| at).collect();
     let newest = bases.last().copied().unwrap_or(0);
     for base in bases.into_iter().rev() {
-        let path = |kind| folder.join(names::file(base, kind));
+        let path = |kind| partition_dir.join(names::file(base, kind));
         // An entry is an offset and a position. The index may be preallocated, or wrong.
         let index = read_if_there(fs, &path(names::INDEX), INDEX_BYTES_MAX)?;
         let positions =
@@ -82,19 +82,22 @@ fn tail(fs: &dyn Fs, folder: &Path) -> io::Result<(LeaderEpoch, Offset)> {
 pub(super) fn find(fs: &dyn Fs, dir: &Path, directory: Uuid) -> Result<Vec<Replica>, String> {
     let mut found = Vec::new();
     for entry in fs.read_dir(dir).map_err(super::at(dir))? {
-        let folder = dir.join(&entry.name);
+        let partition_dir = dir.join(&entry.name);
         let doomed = names::parse_doomed_dir(&entry.name).map(|(tp, _)| tp);
         let is_shelved = doomed.is_some();
         let tp = doomed.or_else(|| TopicPartition::from_dir_name(&entry.name));
         let Some(tp) = tp.filter(|_| entry.is_dir && entry.name != METADATA_LOG) else { continue };
-        let text = read_if_there(fs, &folder.join(names::PARTITION_METADATA), SMALL_BYTES_MAX);
+        let text =
+            read_if_there(fs, &partition_dir.join(names::PARTITION_METADATA), SMALL_BYTES_MAX);
         let topic_id =
-            names::topic_id_in(&String::from_utf8_lossy(&text.map_err(super::at(&folder))?));
-        // Only a shelved log has the topic id in its name. Its marks may be missing.
-        if is_shelved && topic_id.is_none_or(|id| entry.name != doomed_dir(&tp, id, Fate::Delete)) {
+            names::topic_id_in(&String::from_utf8_lossy(&text.map_err(super::at(&partition_dir))?));
+        // Only a trashed log has the topic id in its name. Its marks may be missing.
+        if is_shelved
+            && topic_id.is_none_or(|id| entry.name != doomed_dir(&tp, id, LeftoverKind::Delete))
+        {
             continue;
         }
-        let (last_epoch, end) = tail(fs, &folder).map_err(super::at(&folder))?;
+        let (last_epoch, end) = tail(fs, &partition_dir).map_err(super::at(&partition_dir))?;
         found.push(Replica {
             topic: tp.topic.to_string(),
             topic_id: topic_id.unwrap_or_default().0,

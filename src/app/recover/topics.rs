@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    fates::{self, Fate, Known},
+    fates::{self, Known, TopicOutcome},
     outcome::{Gaps, derived_id},
     replicas::Replica,
     some,
@@ -64,9 +64,10 @@ pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<T
                  move it away, and run `vltava recover plan` there again"
             ));
         }
-        let said = Some(Uuid(r.topic_id)).filter(|id| !id.is_zero());
-        let id =
-            said.or_else(|| image.topics().id_of(&r.topic)).unwrap_or_else(|| derived_id(&r.topic));
+        let assigned_dir = Some(Uuid(r.topic_id)).filter(|id| !id.is_zero());
+        let id = assigned_dir
+            .or_else(|| image.topics().id_of(&r.topic))
+            .unwrap_or_else(|| derived_id(&r.topic));
         on_disk.entry(id).or_default().entry(r.partition).or_default().push((NodeId(node), r));
     }
     let (out, waiting, at_risk) = Default::default();
@@ -74,8 +75,8 @@ pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<T
     for (id, fate) in fates::decide(image, surveys, &on_disk)? {
         let holders = on_disk.remove(&id).unwrap_or_default();
         match fate {
-            Fate::Live { name, wanted } => recovery.keep_live(id, &name, &wanted, &holders),
-            Fate::Deleted { name } => recovery.keep_deleted(id, name, &holders),
+            TopicOutcome::Live { name, wanted } => recovery.keep_live(id, &name, &wanted, &holders),
+            TopicOutcome::Deleted { name } => recovery.keep_deleted(id, name, &holders),
         }
     }
     let Recovery { mut out, waiting, at_risk, .. } = recovery;
@@ -273,22 +274,27 @@ impl Recovery<'_> {
         let brokers =
             self.surveys.iter().filter(|s| !s.log_dirs.is_empty()).map(|s| NodeId(s.node));
         let mut spare: Vec<_> = brokers.collect();
-        let turn = at % spare.len().max(1);
-        spare.rotate_left(turn);
+        let rotation = at % spare.len().max(1);
+        spare.rotate_left(rotation);
         spare.sort_by_key(|id| holders.iter().all(|(holder, _)| holder != id));
         spare.truncate(factor);
         PartitionRegistration::new(&spare, &vec![Uuid::ZERO; spare.len()], &spare)
     }
 
     /// The directory that the metadata names for a replica.
-    fn directory(&self, node: NodeId, said: Option<Uuid>, holders: &[(NodeId, &Replica)]) -> Uuid {
+    fn directory(
+        &self,
+        node: NodeId,
+        assigned_dir: Option<Uuid>,
+        holders: &[(NodeId, &Replica)],
+    ) -> Uuid {
         if self.image.features().metadata_version() < Some(METADATA_VERSION_DIRECTORIES) {
             return Uuid::ZERO;
         }
         let found = || holders.iter().filter(|(id, _)| *id == node).map(|(_, r)| Uuid(r.directory));
         let exists = |dir: &Uuid| self.survey(node).is_none_or(|s| s.log_dirs.contains(&dir.0));
-        let confirmed = found().find(|dir| Some(*dir) == said).or_else(|| found().next());
-        confirmed.or_else(|| said.filter(exists)).unwrap_or(Uuid::UNASSIGNED_DIR)
+        let confirmed = found().find(|dir| Some(*dir) == assigned_dir).or_else(|| found().next());
+        confirmed.or_else(|| assigned_dir.filter(exists)).unwrap_or(Uuid::UNASSIGNED_DIR)
     }
 
     fn leaderless(

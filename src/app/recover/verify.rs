@@ -26,13 +26,13 @@ pub(crate) async fn verify(
         )));
     }
     let deadline = Instant::now() + timeout;
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         let problems = problems(client, outcome).await?;
         if problems.is_empty() || Instant::now() >= deadline {
             return Ok(problems);
         }
-        if !std::mem::replace(&mut is_told, true) {
+        if !std::mem::replace(&mut is_logged, true) {
             let what = problems.iter().filter_map(|problem| problem.lines().next());
             note(&format!("waiting up to {} s; {}", timeout.as_secs(), some(what)));
         }

@@ -105,7 +105,7 @@ pub(super) async fn problem(
 
     let mut rules = Rules::new();
     match acls::describe(admin, None, &mut rules).await {
-        Err(AdminError::Refused { code: ErrorCode::SecurityDisabled, .. }) => {
+        Err(AdminError::Rejected { code: ErrorCode::SecurityDisabled, .. }) => {
             let why = "the old cluster had ACLs, but this one would let everyone in: set \
                        authorizer.class.name";
             return Ok((was_closed || plan.had_acls).then(|| why.to_owned()));
@@ -122,7 +122,7 @@ pub(super) async fn problem(
     }
 
     add_rules(&mut rules, &plan.records);
-    let topics = admin.ask(&MetadataRequest::default(), |_| ErrorCode::None).await?.topics;
+    let topics = admin.call(&MetadataRequest::default(), |_| ErrorCode::None).await?.topics;
     Ok(plan.originals.iter().find_map(|original| {
         let Original { id, name, copy, .. } = original;
         let wider_than = |old| wider_access(&rules, &old, copy, open.is_some());

@@ -137,7 +137,7 @@ impl Plan {
         demands
     }
 
-    /// Notes what [`Self::check_space`] will require, for a command that has no cluster to ask. The
+    /// Notes what [`Self::check_space`] will require, for a command with no cluster to query. The
     /// disks of its own host prove nothing: it may be any host, and the cluster has others.
     pub(crate) fn note_space(&mut self, may_upload: bool) {
         let demands = self.demands(&[], may_upload);

@@ -152,18 +152,18 @@ async fn judge(tier: &Tier, chosen: &Chosen) -> Result<Verdict, StoreError> {
 
 /// The problem with a point that the other cluster has written. Warns if that is unknown.
 pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem> {
-    let question = format!("whether another cluster wrote point {}", chosen.point.header.number);
+    let subject = format!("whether another cluster wrote point {}", chosen.point.header.number);
     let verdict = judge(tier, chosen).await.unwrap_or_else(|why| match why {
         // An earlier point that has expired or is corrupt must not stop a restore.
         StoreError::Missing(_) | StoreError::Corrupt(..) => Verdict::Unknown(why.to_string()),
-        _ => Verdict::Foreign(format!("cannot check {question}: {why}")),
+        _ => Verdict::Foreign(format!("cannot check {subject}: {why}")),
     });
 
     match verdict {
         Verdict::Own => None,
         Verdict::Foreign(text) => Some(Risk::OtherCluster.problem(text)),
         Verdict::Unknown(why) => {
-            output::warn([Gap::unchecked(question, why)]);
+            output::warn([Gap::unchecked(subject, why)]);
             None
         }
     }

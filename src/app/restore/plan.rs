@@ -24,7 +24,7 @@ use crate::{
     pb::tier::{Backup, Commit, Config, PartitionHead, Topic},
     tier::{
         Tier,
-        names::{self, Folder},
+        names::{self, PartitionPrefix},
     },
 };
 
@@ -115,19 +115,19 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
         return Ok(Found { head: None, problems });
     }
     let known = known.cloned().unwrap_or_else(|| Head::empty(&topic.name, 0, 0));
-    let folder = Folder::of((id_of(topic), partition), &known);
+    let prefix = PartitionPrefix::of((id_of(topic), partition), &known);
     let start = if known.is_discarded { known.end() } else { known.start };
     let is_start_known = known.sequence > 0 && (known.is_discarded || !known.is_unexplored());
-    let newest = tier.newest_after(&folder, is_start_known.then_some(start..start), &known).await?;
+    let newest = tier.newest_after(&prefix, is_start_known.then_some(start..start), &known).await?;
     let sequence = newest.sequence.max(known.sequence) + 1;
     let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
     let head = match newest.found {
         Some((head, ..)) => Head { sequence, ..head },
-        None => Head::empty(&folder.topic, known.end(), sequence),
+        None => Head::empty(&prefix.topic, known.end(), sequence),
     };
     let end = if head.has_segments() { head.end() } else { start };
     if end < known.end() && problems.is_empty() {
-        let url = tier.store.url(&folder.segments());
+        let url = tier.store.url(&prefix.segments());
         problems.push(format!("{url} lacks the offsets {end} to {}", known.end() - 1));
     }
     // What the restore leaves out, it does not release.
@@ -176,7 +176,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Moves the deleted topics that were asked for among the others.
+    /// Moves the deleted topics that were requested among the others.
     fn undelete(&mut self, wanted: &[String]) -> Result<(), String> {
         let Backup { topics, deleted, .. } = &mut self.backup;
         for word in wanted {

@@ -98,7 +98,7 @@ async fn check_cluster(
         }
     }
     let metadata =
-        admin.ask(&MetadataRequest::default(), |_| Default::default()).await.map_err(text)?;
+        admin.call(&MetadataRequest::default(), |_| Default::default()).await.map_err(text)?;
     let ids: BTreeMap<_, Uuid> =
         metadata.topics.iter().filter_map(|t| Some((t.name.as_ref()?, t.topic_id))).collect();
     for topic in &plan.backup.topics {
@@ -140,8 +140,9 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
     let deadline = Instant::now() + START_TIMEOUT + Duration::from_secs(seconds);
     // The brokers learn of the topics, and load each partition's producers or backup.
     loop {
-        let mut ask = async |timestamp| admin.offsets(&partitions, timestamp).await.and_then(found);
-        let why = match (ask(-2).await, ask(-1).await) {
+        let mut send =
+            async |timestamp| admin.offsets(&partitions, timestamp).await.and_then(found);
+        let why = match (send(-2).await, send(-1).await) {
             (Ok(starts), Ok(ends)) => {
                 // Retention may have taken some since, and markers of aborts follow the end.
                 let differs =

@@ -18,7 +18,7 @@ use crate::{
     net::bucket::StoreError,
     pb::tier::Coverage,
     record::batch::batches,
-    tier::{Tier, list::Summarized as _, names::Folder},
+    tier::{Tier, list::Summarized as _, names::PartitionPrefix},
 };
 
 /// Of one partition, at most so much is searched for commit markers.
@@ -40,20 +40,20 @@ fn by_partition(all: Vec<Coverage>) -> BTreeMap<Key, Vec<(Offset, i64)>> {
 /// below which the search has given up.
 async fn commits_since(
     tier: &Tier,
-    folder: &Folder,
+    prefix: &PartitionPrefix,
     head: &Head,
     since_ms: i64,
 ) -> Result<(BTreeMap<i64, Vec<Offset>>, Option<Offset>), StoreError> {
     let (mut commits, mut searched) = (BTreeMap::<_, Vec<_>>::new(), 0);
-    let segments = tier.segments_of(folder, head, head.start).await?;
+    let segments = tier.segments_of(prefix, head, head.start).await?;
     for segment in segments.iter().rev().filter(|segment| segment.sum().max_timestamp > since_ms) {
         if searched > SEARCHED_BYTES_MAX {
             return Ok((commits, Some(segment.sum().end)));
         }
-        let index = tier.load_index(folder, segment).await?;
+        let index = tier.load_index(prefix, segment).await?;
         let chunks = index.layout.chunks.iter().enumerate();
         for (number, _) in chunks.filter(|(_, chunk)| chunk.max_timestamp > since_ms) {
-            let chunk = tier.load_chunk(folder, segment, &index, number).await?;
+            let chunk = tier.load_chunk(prefix, segment, &index, number).await?;
             searched += chunk.len() as u64;
             for (h, bytes) in batches(&chunk).map_while(Result::ok) {
                 let is_restored = (head.start..segment.sum().end).contains(&h.base_offset);
@@ -72,9 +72,9 @@ async fn cuts_of(
     (name, key, head): (String, Key, &Head),
     complete_ms: i64,
 ) -> Result<Vec<String>, StoreError> {
-    let folder = Folder::of(key, head);
+    let prefix = PartitionPrefix::of(key, head);
     let search = async {
-        let (producers, mut lines) = (tier.load_producers(&folder, head).await?, Vec::new());
+        let (producers, mut lines) = (tier.load_producers(&prefix, head).await?, Vec::new());
         for (id, producer) in &producers {
             lines.extend(producer.txn_first_offset.map(|first| {
                 format!(
@@ -85,7 +85,7 @@ async fn cuts_of(
         }
         if producers.iter().any(|(_, p)| p.coordinator_epoch >= 0 && p.last_timestamp > complete_ms)
         {
-            let (commits, unsearched) = commits_since(tier, &folder, head, complete_ms).await?;
+            let (commits, unsearched) = commits_since(tier, &prefix, head, complete_ms).await?;
             for (id, mut offsets) in commits {
                 offsets.sort_unstable();
                 lines.push(format!(

@@ -14,7 +14,7 @@ use crate::{
     tier::{
         Tier,
         list::{Summarized as _, is_skipped},
-        names::{Folder, MANIFEST},
+        names::{MANIFEST, PartitionPrefix},
     },
 };
 
@@ -24,10 +24,10 @@ const PROBES_MAX: usize = 64;
 const CHECKED_BYTES_MAX: u64 = 1 << 30;
 
 /// The number of records in `segment`, transaction markers included.
-async fn read(tier: &Tier, folder: &Folder, segment: &Segment) -> Result<u64, StoreError> {
-    let (index, mut records) = (tier.load_index(folder, segment).await?, 0);
+async fn read(tier: &Tier, prefix: &PartitionPrefix, segment: &Segment) -> Result<u64, StoreError> {
+    let (index, mut records) = (tier.load_index(prefix, segment).await?, 0);
     for number in 0..index.layout.chunks.len() {
-        let chunk = tier.load_chunk(folder, segment, &index, number).await?;
+        let chunk = tier.load_chunk(prefix, segment, &index, number).await?;
         let counts = batches(&chunk).map_while(Result::ok).map(|(header, _)| header.records_count);
         records += counts.map(|count| u64::from(count.unsigned_abs())).sum::<u64>();
     }
@@ -42,13 +42,13 @@ pub(crate) async fn verify(tier: &Tier, plan: &mut Plan) -> Result<String, Strin
     let (mut segments, mut records, mut bare) = (0, 0, 0);
     let mut problems = Vec::new();
     for (name, key, head) in plan.keyed_heads() {
-        let folder = Folder::of(key, head);
+        let prefix = PartitionPrefix::of(key, head);
         let mut all =
-            tier.segments_of(&folder, head, head.start).await.map_err(|e| e.to_string())?;
+            tier.segments_of(&prefix, head, head.start).await.map_err(|e| e.to_string())?;
         all.retain(|segment| !is_skipped(segment));
         let each = all.iter().map(async |segment| {
-            let manifest = tier.store.get(&folder.object(segment, MANIFEST), Some(0..1)).await;
-            Ok::<_, String>((read(tier, &folder, segment).await, manifest.is_ok()))
+            let manifest = tier.store.get(&prefix.object(segment, MANIFEST), Some(0..1)).await;
+            Ok::<_, String>((read(tier, &prefix, segment).await, manifest.is_ok()))
         });
         for (read, has_manifest) in
             stream::iter(each).buffered(CONCURRENCY).try_collect::<Vec<_>>().await?
@@ -102,8 +102,8 @@ async fn probe(tier: &Tier, entries: &[Partition]) -> Result<(), StoreError> {
 
 async fn skipped_notes(tier: &Tier, name: String, entry: Partition) -> Vec<String> {
     let Some(head) = &entry.head else { return Vec::new() };
-    let folder = Folder::of(key_of(&entry), head);
-    let segments = match tier.segments_of(&folder, head, entry.start).await {
+    let prefix = PartitionPrefix::of(key_of(&entry), head);
+    let segments = match tier.segments_of(&prefix, head, entry.start).await {
         Ok(segments) => segments,
         Err(why) => return vec![format!("{name} was not checked for skipped offsets: {why}")],
     };
@@ -166,10 +166,10 @@ impl Plan {
         }
 
         let check = async |(key, head): (Key, &Head)| {
-            let folder = Folder::of(key, head);
+            let prefix = PartitionPrefix::of(key, head);
             let mut problems = Vec::new();
-            for segment in tier.segments_of(&folder, head, head.start).await? {
-                let (risk, why) = match read(tier, &folder, &segment).await {
+            for segment in tier.segments_of(&prefix, head, head.start).await? {
+                let (risk, why) = match read(tier, &prefix, &segment).await {
                     // The listing has reported it, or a running owner has expired it since.
                     Ok(_) | Err(StoreError::Missing(_)) => continue,
                     Err(why @ StoreError::Corrupt(..)) => (Risk::MissingRecords, why),

@@ -21,14 +21,14 @@ use crate::{
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// A broker waits 5 s for its bucket.
-const ASK_TIMEOUT: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Longer than a failover, and than the store's retries.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// In one line of progress.
 const PROBLEMS_MAX: usize = 3;
 
-type Answer = (DescribeClusterBroker, Result<TierResponse, String>);
+type BrokerResponse = (DescribeClusterBroker, Result<TierResponse, String>);
 
 fn text(error: impl ToString) -> String {
     error.to_string()
@@ -36,21 +36,21 @@ fn text(error: impl ToString) -> String {
 
 /// The responses of all live brokers to `action`, as they arrive. One that has just died or frozen
 /// is still listed, and must not hold up the others. Fenced ones are reported as gaps.
-pub(crate) async fn ask_each(
+pub(crate) async fn call_each(
     admin: &mut Admin,
     action: i8,
-) -> Result<impl Stream<Item = Answer> + use<>, String> {
+) -> Result<impl Stream<Item = BrokerResponse> + use<>, String> {
     send_to_each(admin, TierRequest { action, ..Default::default() }).await
 }
 
-/// As [`ask_each`], for any `request`.
+/// As [`call_each`], for any `request`.
 pub(super) async fn send_to_each(
     admin: &mut Admin,
     request: TierRequest,
-) -> Result<impl Stream<Item = Answer> + use<>, String> {
-    let limit = if request.action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
+) -> Result<impl Stream<Item = BrokerResponse> + use<>, String> {
+    let limit = if request.action == action::PROBE { 2 * REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
     let brokers = output::accept(admin.all_nodes().await.map_err(text)?);
-    let ask = |broker: DescribeClusterBroker| {
+    let send = |broker: DescribeClusterBroker| {
         let mut manager = admin.manager();
         let request = request.clone();
         async move {
@@ -59,7 +59,7 @@ pub(super) async fn send_to_each(
 
             let steps = manager.steps();
             let response = async {
-                let response = manager.ask_node(&address(&broker)?, &request).await?;
+                let response = manager.call_node(&address(&broker)?, &request).await?;
                 AdminError::check(response.error_code, response.error_message.clone())
                     .map(|()| response)
             };
@@ -70,13 +70,13 @@ pub(super) async fn send_to_each(
             (broker, response)
         }
     };
-    Ok(brokers.into_iter().map(ask).collect::<FuturesUnordered<_>>())
+    Ok(brokers.into_iter().map(send).collect::<FuturesUnordered<_>>())
 }
 
 /// Has one broker carry out `kind`, and waits for the end.
 pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report, String> {
     // The first that responds: an order is not repeated elsewhere, as it may have begun.
-    let mut states = ask_each(admin, action::STATUS).await?;
+    let mut states = call_each(admin, action::STATUS).await?;
     let (mut chosen, mut failure) = (None, "the cluster has no live broker".to_owned());
     while let Some((broker, state)) = states.next().await {
         match state {
@@ -102,7 +102,7 @@ pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report
     loop {
         let backup = Order { kind: Some(kind) }.encode_to_vec().into();
         let request = TierRequest { action: action::BACKUP_ORDER, backup, ..Default::default() };
-        let response = manager.ask_node(&address, &request).await.map_err(text)?;
+        let response = manager.call_node(&address, &request).await.map_err(text)?;
         if let Err(refused) = AdminError::check(response.error_code, response.error_message.clone())
         {
             return Err(response.error_message.unwrap_or_else(|| text(refused)));
@@ -123,7 +123,7 @@ pub(crate) async fn change(admin: &mut Admin, kind: change::Kind) -> Result<(), 
 
 /// Of the brokers that respond; at least one.
 pub(super) async fn statuses(admin: &mut Admin) -> Result<Vec<Status>, String> {
-    let responses: Vec<_> = ask_each(admin, action::BACKUP_STATUS).await?.collect().await;
+    let responses: Vec<_> = call_each(admin, action::BACKUP_STATUS).await?.collect().await;
     let (mut all, mut failure) = (Vec::new(), "the cluster has no live broker".to_owned());
     for (broker, response) in responses {
         match response {

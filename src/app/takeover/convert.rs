@@ -385,13 +385,13 @@ mod tests {
 
         let data = brokers::claim(&all[0], 1).into_bytes();
         znodes.insert(brokers::CONTROLLER.to_owned(), Znode { data, ..Znode::default() });
-        let refusals = |config| {
+        let rejections = |config| {
             let mut findings = Findings::default();
             brokers::judge(&znodes, config, false, &mut findings);
-            findings.refusals()
+            findings.rejections()
         };
-        assert_eq!(refusals(&all[3]), "");
+        assert_eq!(rejections(&all[3]), "");
         let alone = configs("broker.id=2", 2, &Znodes::new());
-        assert!(refusals(&alone[0]).contains("a second cluster with the same id"));
+        assert!(rejections(&alone[0]).contains("a second cluster with the same id"));
     }
 }

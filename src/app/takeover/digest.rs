@@ -12,7 +12,7 @@ use crate::{
     base::ports::{File, Fs, OpenMode},
     config::meta_properties::METADATA_LOG,
     log::{OffsetFile, Scanner, checkpoint, names},
-    metadata::{Image, Record, listing::Thing},
+    metadata::{Image, Record, listing::Resource},
     record::{LogDigest, batch::check_crc},
 };
 
@@ -25,21 +25,23 @@ const OURS: &str = "vltava.";
 pub(super) fn of_image(image: &Image) -> Vec<String> {
     let line = |record| {
         let thing = match &record {
-            Record::Topic { name, id } => {
-                Thing::Topic(name, *id, image.topics().by_id(*id).map_or(0, |t| t.iter().count()))
-            }
+            Record::Topic { name, id } => Resource::Topic(
+                name,
+                *id,
+                image.topics().by_id(*id).map_or(0, |t| t.iter().count()),
+            ),
             Record::Config { resource, key, value } if !key.starts_with(OURS) => {
-                Thing::Setting(resource, key, value.as_deref().unwrap_or_default())
+                Resource::Setting(resource, key, value.as_deref().unwrap_or_default())
             }
             Record::ScramCredential { user, mechanism, credential } => {
-                Thing::User(user, mechanism.name(), credential.iterations)
+                Resource::User(user, mechanism.name(), credential.iterations)
             }
-            Record::Acl { acl, .. } => Thing::Acl(acl),
+            Record::Acl { acl, .. } => Resource::Acl(acl),
             Record::ClientQuota { entity, key, limit: Some(limit) } => {
-                Thing::Quota(entity, key, *limit)
+                Resource::Quota(entity, key, *limit)
             }
             Record::DelegationToken(token) => {
-                return Some(Thing::Token(&token.id, &token.owner.to_string()).to_string());
+                return Some(Resource::Token(&token.id, &token.owner.to_string()).to_string());
             }
             _ => return None,
         };
@@ -72,15 +74,15 @@ pub(super) fn of_logs(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<Vec<String>> 
     Ok(out)
 }
 
-fn of_log(fs: &dyn Fs, folder: &Path, start: i64) -> io::Result<LogDigest> {
-    let mut segments = fs.read_dir(folder)?;
+fn of_log(fs: &dyn Fs, partition_dir: &Path, start: i64) -> io::Result<LogDigest> {
+    let mut segments = fs.read_dir(partition_dir)?;
     segments.retain(|e| matches!(names::parse_file(&e.name), Some((_, names::LOG))));
     let base = |name: &str| names::parse_file(name).map_or(0, |(at, _)| at);
     let first = segments.first().map_or(0, |segment| base(&segment.name));
     let mut digest = LogDigest::new(first.max(start));
     for segment in segments {
         digest.reach(base(&segment.name));
-        let file = fs.open(&folder.join(&segment.name), OpenMode::Read)?;
+        let file = fs.open(&partition_dir.join(&segment.name), OpenMode::Read)?;
         let mut scanner = Scanner::new(Arc::clone(&file), 0, segment.len, WINDOW);
         while let (from, Some(next)) = (scanner.pos(), scanner.next_batch()?) {
             // `log.preallocate` leaves zeros after the last batch.
@@ -88,7 +90,7 @@ fn of_log(fs: &dyn Fs, folder: &Path, start: i64) -> io::Result<LogDigest> {
                 break;
             }
             let damaged = |e: &dyn std::fmt::Display| {
-                let at = folder.join(&segment.name);
+                let at = partition_dir.join(&segment.name);
                 io::Error::new(io::ErrorKind::InvalidData, format!("{}: {e}", at.display()))
             };
             let (at, header) = next.map_err(|e| damaged(&e))?;

@@ -16,7 +16,7 @@ use super::{
     plan::{Findings, Weight, judge_absent, judge_acls, judge_disk, judge_metadata, served_level},
     settings,
     survey::{Survey, survey},
-    swap::{self, Ledger, Swap, Way},
+    swap::{self, Direction, Ledger, Swap},
     zookeeper::{self, Znodes, ZookeeperError},
 };
 use crate::{
@@ -64,9 +64,9 @@ all zookeeper.* keys. Restart the brokers one at a time. You can revert until th
 6. Shut down ZooKeeper. vltava takeover plan now shows what it would keep; docs/takeover.md \
 describes a rolling takeover of the brokers.";
 
-/// Why a takeover does not go on. What was done is told by `takeover.json`.
+/// Why a takeover does not continue. `takeover.json` records what was done.
 #[derive(Debug, thiserror::Error)]
-pub enum TakeoverError {
+pub(crate) enum TakeoverError {
     /// A file cannot be read or written.
     #[error("{}: {source}", .path.display())]
     Io {
@@ -93,7 +93,7 @@ pub enum TakeoverError {
     Quorum(#[from] QuorumError),
     /// Something must be mended first.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The metadata does not have the form of the other system.
     #[error("cannot write the metadata: {0}")]
     Encode(#[from] EncodeError),
@@ -108,12 +108,12 @@ pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> TakeoverError {
 }
 
 pub(super) fn refused(text: impl Into<String>) -> TakeoverError {
-    TakeoverError::Refused(text.into())
+    TakeoverError::Rejected(text.into())
 }
 
 /// The directories of a node that does not run.
 #[derive(Debug)]
-pub struct StoppedNode<'a> {
+pub(crate) struct StoppedNode<'a> {
     pub(super) fs: &'a Arc<dyn Fs>,
     pub(super) config: &'a ServerConfig,
     pub(super) dirs: Vec<PathBuf>,
@@ -127,9 +127,9 @@ pub struct StoppedNode<'a> {
 
 /// What a takeover would do.
 #[derive(Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// Which way it would go.
-    pub way: Way,
+    pub way: Direction,
     /// The cluster.
     pub cluster_id: String,
     /// The metadata that counts.
@@ -145,7 +145,7 @@ impl<'a> StoppedNode<'a> {
     ///
     /// # Errors
     /// `Running`, `Io`.
-    pub fn lock(
+    pub(crate) fn lock(
         fs: &'a Arc<dyn Fs>,
         config: &'a ServerConfig,
         now_ms: i64,
@@ -201,7 +201,7 @@ impl<'a> StoppedNode<'a> {
 
     /// The cluster's metadata is in ZooKeeper: these are its znodes.
     #[must_use]
-    pub fn with_zookeeper(self, znodes: Znodes) -> Self {
+    pub(crate) fn with_zookeeper(self, znodes: Znodes) -> Self {
         Self { zookeeper: Some(znodes), ..self }
     }
 
@@ -223,7 +223,7 @@ impl<'a> StoppedNode<'a> {
     ///
     /// # Errors
     /// Nothing can be said of these directories.
-    pub fn plan(&self, from: &[PathBuf]) -> Result<Plan, TakeoverError> {
+    pub(crate) fn plan(&self, from: &[PathBuf]) -> Result<Plan, TakeoverError> {
         if let Some(ledger) = self.ledger()?.filter(|ledger| !ledger.is_done()) {
             let command = ledger.way.command();
             return Err(refused(format!(
@@ -241,7 +241,7 @@ impl<'a> StoppedNode<'a> {
         let read = |path: &Path| {
             let found = swap::meta_properties(&**self.fs, path)?;
             let id = zookeepers_id.as_deref();
-            Ok(found.map(|text| if id.is_some() { swap::upgraded_in(id, text) } else { text }))
+            Ok(found.map(|text| if id.is_some() { swap::upgraded(id, text) } else { text }))
         };
         let ensemble = Ensemble::read(self.dirs.iter().cloned(), self.metadata_dir(), read);
         let has_log = |dir: &Path| matches!(self.fs.stat(&dir.join(METADATA_LOG)), Ok(Some(_)));
@@ -271,11 +271,11 @@ impl<'a> StoppedNode<'a> {
         if has_metadata {
             judge_disk(&found, &mut findings);
             // Vltava creates a directory with its first record, Kafka with the partition.
-            let has_all = way == Way::ToVltava && self.ledger()?.is_none();
+            let has_all = way == Direction::ToVltava && self.ledger()?.is_none();
             judge_absent(&found, has_all, &mut findings);
         }
         match way {
-            Way::ToVltava => {
+            Direction::ToVltava => {
                 judge_metadata(&metadata, &mut findings);
                 let release = match &self.zookeeper {
                     Some(znodes) => zookeeper::oldest_release(znodes),
@@ -288,7 +288,7 @@ impl<'a> StoppedNode<'a> {
                 self.judge_role(&metadata, &mut findings)?;
                 self.judge_stop(&mut findings);
             }
-            Way::ToKafka => self.judge_rollback(&metadata, &mut findings)?,
+            Direction::ToKafka => self.judge_rollback(&metadata, &mut findings)?,
         }
         let reidentified = found.reidentified;
         Ok(Plan { way, cluster_id: identity.cluster_id, metadata, findings, reidentified })
@@ -302,33 +302,34 @@ impl<'a> StoppedNode<'a> {
     }
 
     /// The metadata here, and which way it could go.
-    fn metadata(&self) -> Result<(Way, Option<KafkaMetadata>), TakeoverError> {
+    fn metadata(&self) -> Result<(Direction, Option<KafkaMetadata>), TakeoverError> {
         match has_metadata(&**self.fs, self.metadata_dir()) {
             Err(QuorumError::Foreign(_)) => {
-                let folder = self.metadata_dir().join(METADATA_LOG);
-                let found = log::read(&**self.fs, &folder)?;
+                let partition_dir = self.metadata_dir().join(METADATA_LOG);
+                let found = log::read(&**self.fs, &partition_dir)?;
                 // The last batch may be in the middle of being written.
                 let whole = |found: KafkaMetadata| KafkaMetadata {
                     is_torn: found.is_torn && !self.is_running,
                     ..found
                 };
-                Ok((Way::ToVltava, found.map(whole)))
+                Ok((Direction::ToVltava, found.map(whole)))
             }
             Err(e) => Err(e.into()),
             // Our own metadata can only be read at rest.
             Ok(true) if self.is_running => {
                 Err(TakeoverError::Running(self.metadata_dir().to_owned()))
             }
-            Ok(true) => {
-                Ok((Way::ToKafka, Some(self.ours(read_at_rest(self.fs, self.metadata_dir())?))))
-            }
+            Ok(true) => Ok((
+                Direction::ToKafka,
+                Some(self.ours(read_at_rest(self.fs, self.metadata_dir())?)),
+            )),
             // A broker of ours follows without a log.
-            Ok(false) if self.ledger()?.is_some_and(|l| l.way == Way::ToVltava) => {
-                Ok((Way::ToKafka, None))
+            Ok(false) if self.ledger()?.is_some_and(|l| l.way == Direction::ToVltava) => {
+                Ok((Direction::ToKafka, None))
             }
             Ok(false) if self.zookeeper.is_some() => {
                 let read = |znodes| zookeeper::read(znodes, self.is_running);
-                Ok((Way::ToVltava, self.zookeeper.as_ref().map(read).transpose()?))
+                Ok((Direction::ToVltava, self.zookeeper.as_ref().map(read).transpose()?))
             }
             Ok(false) => Err(refused(format!(
                 "{} has no Apache Kafka metadata: this node never ran. There is nothing to take \
@@ -360,10 +361,12 @@ impl<'a> StoppedNode<'a> {
 
     /// A broker keeps no metadata of its own, so a voter that is taken over as one would lose it.
     fn judge_role(&self, found: &KafkaMetadata, out: &mut Findings) -> Result<(), TakeoverError> {
-        let (folder, id) = (self.metadata_dir().join(METADATA_LOG), self.config.node_id);
+        let (partition_dir, id) = (self.metadata_dir().join(METADATA_LOG), self.config.node_id);
         let was_voter = match &found.voters {
             Some(recorded) => recorded.iter().any(|voter| voter.id == id),
-            None => log::static_voters(&**self.fs, &folder).map_err(at(&folder))?.contains(&id),
+            None => log::static_voters(&**self.fs, &partition_dir)
+                .map_err(at(&partition_dir))?
+                .contains(&id),
         };
         if was_voter && !self.config.roles.controller {
             out.add(
@@ -401,7 +404,7 @@ impl<'a> StoppedNode<'a> {
     ///
     /// # Errors
     /// Something cannot be read, or is damaged.
-    pub fn digest(&self) -> Result<Vec<String>, TakeoverError> {
+    pub(crate) fn digest(&self) -> Result<Vec<String>, TakeoverError> {
         let (_, metadata) = self.metadata()?;
         if let Some(metadata) = &metadata
             && let Some(text) = self.survey(&metadata.image)?.foreign_text()
@@ -415,7 +418,7 @@ impl<'a> StoppedNode<'a> {
     }
 
     /// Lets the exchange `way` end that was cut short, if there is one.
-    fn end_earlier(&self, way: Way) -> Result<bool, TakeoverError> {
+    fn end_earlier(&self, way: Direction) -> Result<bool, TakeoverError> {
         let Some(mut ledger) = self.ledger()?.filter(|ledger| !ledger.is_done()) else {
             return Ok(false);
         };
@@ -432,7 +435,11 @@ impl<'a> StoppedNode<'a> {
     }
 
     /// The plan of an exchange that is still to be made; `None` if an earlier run had begun or done it.
-    pub(super) fn due(&self, way: Way, from: &[PathBuf]) -> Result<Option<Plan>, TakeoverError> {
+    pub(super) fn due(
+        &self,
+        way: Direction,
+        from: &[PathBuf],
+    ) -> Result<Option<Plan>, TakeoverError> {
         if self.end_earlier(way)? {
             return Ok(None);
         }
@@ -448,8 +455,8 @@ impl<'a> StoppedNode<'a> {
     ///
     /// # Errors
     /// What the plan refuses, or the disk: then it can be run again.
-    pub fn run(&self, from: &[PathBuf]) -> Result<bool, TakeoverError> {
-        let Some(plan) = self.due(Way::ToVltava, from)? else { return Ok(false) };
+    pub(crate) fn run(&self, from: &[PathBuf]) -> Result<bool, TakeoverError> {
+        let Some(plan) = self.due(Direction::ToVltava, from)? else { return Ok(false) };
         let found = &plan.metadata;
         let (begin, lowered) = self.begin(found)?;
         // A log without this file takes the id that the metadata has, in Kafka too.
@@ -473,25 +480,25 @@ impl<'a> StoppedNode<'a> {
         }
         let position = begin.image.position;
         let mut ledger =
-            Ledger::begin(Way::ToVltava, false, (position.offset, begin.epoch), lowered);
+            Ledger::begin(Direction::ToVltava, false, (position.offset, begin.epoch), lowered);
         (ledger.time_ms, ledger.cluster_id) = (Some(self.now_ms), Some(plan.cluster_id));
         self.swap().go_on(&mut ledger).map_err(at(self.metadata_dir()))?;
         Ok(true)
     }
 
     /// Whether the exchange `way` was the last thing that happened here.
-    fn is_done(&self, plan: &Plan, way: Way) -> Result<bool, TakeoverError> {
+    fn is_done(&self, plan: &Plan, way: Direction) -> Result<bool, TakeoverError> {
         if plan.way != way {
             if self.ledger()?.is_some_and(|ledger| ledger.way == way) {
                 return Ok(true);
             }
             let dir = self.metadata_dir().display();
             return Err(refused(match way {
-                Way::ToVltava => format!("{dir} already belongs to Vltava: start Vltava"),
-                Way::ToKafka => format!("{dir} belongs to Apache Kafka: start Kafka"),
+                Direction::ToVltava => format!("{dir} already belongs to Vltava: start Vltava"),
+                Direction::ToKafka => format!("{dir} belongs to Apache Kafka: start Kafka"),
             }));
         }
-        if plan.findings.can_go() { Ok(false) } else { Err(refused(plan.findings.refusals())) }
+        if plan.findings.can_go() { Ok(false) } else { Err(refused(plan.findings.rejections())) }
     }
 
     /// What our metadata begins with, and the features that Kafka had beyond it.

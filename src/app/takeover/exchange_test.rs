@@ -12,7 +12,7 @@ use super::{
         encode::known_at,
         snapshot::{self, SnapshotId},
     },
-    swap::Way,
+    swap::Direction,
 };
 use crate::{
     base::{
@@ -36,7 +36,7 @@ const VOTE: &[u8] = br#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-
     "appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}"#;
 const META: &[u8] = b"#\n#Wed Dec 23 22:37:34 UTC 2026\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n\
     directory.id=0p2gtpcJRdKnvyZ4ZvYKVA\nnode.id=1\nversion=1\n";
-const FOLDER: &str = "/data/__cluster_metadata-0";
+const PARTITION_DIR: &str = "/data/__cluster_metadata-0";
 
 fn config() -> ServerConfig {
     let text = "process.roles=broker,controller\nnode.id=1\nlog.dirs=/data,/more\n\
@@ -54,8 +54,8 @@ fn put(fs: &dyn Fs, path: &str, content: &[u8]) {
 /// A stopped node of Kafka.
 fn kafkas() -> SimFs {
     let fs = SimFs::new(1);
-    put(&fs, &format!("{FOLDER}/00000000000000000000.log"), LOG);
-    put(&fs, &format!("{FOLDER}/quorum-state"), VOTE);
+    put(&fs, &format!("{PARTITION_DIR}/00000000000000000000.log"), LOG);
+    put(&fs, &format!("{PARTITION_DIR}/quorum-state"), VOTE);
     for dir in ["/data", "/more"] {
         let meta = String::from_utf8_lossy(META);
         let meta = if dir == "/data" { meta } else { meta.replace("0p2g", "1p2g").into() };
@@ -63,7 +63,7 @@ fn kafkas() -> SimFs {
         put(&fs, &format!("{dir}/.lock"), b"");
         fs.sync_dir(Path::new(dir)).unwrap();
     }
-    let image = kafka::log::read(&fs, Path::new(FOLDER)).unwrap().unwrap().image;
+    let image = kafka::log::read(&fs, Path::new(PARTITION_DIR)).unwrap().unwrap().image;
     for topic in image.topics().iter() {
         for (partition, _) in topic.iter() {
             fs.create_dir_all(Path::new(&format!("/data/{}-{partition}", topic.name))).unwrap();
@@ -75,10 +75,10 @@ fn kafkas() -> SimFs {
     fs
 }
 
-fn run(fs: &SimFs, way: Way) -> Result<bool, String> {
+fn run(fs: &SimFs, way: Direction) -> Result<bool, String> {
     let (fs, config): (Arc<dyn Fs>, _) = (Arc::new(fs.clone()), config());
     let node = StoppedNode::lock(&fs, &config, 7).map_err(|e| e.to_string())?;
-    let done = if way == Way::ToVltava { node.run(&[]) } else { node.rollback(&[]) };
+    let done = if way == Direction::ToVltava { node.run(&[]) } else { node.rollback(&[]) };
     done.map_err(|e| e.to_string())
 }
 
@@ -111,7 +111,7 @@ fn ours(fs: &SimFs) -> Arc<Image> {
 
 #[test]
 fn kafkas_log_is_read() {
-    let found = kafka::log::read(&kafkas(), Path::new(FOLDER)).unwrap().unwrap();
+    let found = kafka::log::read(&kafkas(), Path::new(PARTITION_DIR)).unwrap().unwrap();
     assert_eq!((found.id.end, found.id.epoch, found.epoch), (156, 1, 1));
     let image = &found.image;
     let names: Vec<_> = image.topics().iter().map(|t| t.name.to_string()).collect();
@@ -126,9 +126,9 @@ fn kafkas_log_is_read() {
 #[test]
 fn metadata_reads_back_as_written_at_every_version() {
     let fs = kafkas();
-    let image = kafka::log::read(&fs, Path::new(FOLDER)).unwrap().unwrap().image;
+    let image = kafka::log::read(&fs, Path::new(PARTITION_DIR)).unwrap().unwrap().image;
     let id = SnapshotId { epoch: 9, end: 999 };
-    let path = Path::new(FOLDER).join(id.file_name());
+    let path = Path::new(PARTITION_DIR).join(id.file_name());
     for version in METADATA_VERSION_MIN..=METADATA_VERSION_MAX {
         let records: Vec<_> = image.to_records().map(|r| known_at(version, r)).collect();
         let content = snapshot::encode(id, records.clone(), version, None, 7).unwrap();
@@ -140,14 +140,15 @@ fn metadata_reads_back_as_written_at_every_version() {
 
 #[test]
 fn an_exchange_that_is_cut_short_anywhere_goes_on() {
-    for way in [Way::ToVltava, Way::ToKafka] {
+    for way in [Direction::ToVltava, Direction::ToKafka] {
         let start = || {
             let fs = kafkas();
-            if way == Way::ToKafka {
-                run(&fs, Way::ToVltava).unwrap();
+            if way == Direction::ToKafka {
+                run(&fs, Direction::ToVltava).unwrap();
                 // As if it had run: what Kafka had is no longer the truth.
-                fs.remove_file(&Path::new(FOLDER).join("quorum-state.kafka")).unwrap();
-                fs.remove_file(&Path::new(FOLDER).join("00000000000000000000.log.kafka")).unwrap();
+                fs.remove_file(&Path::new(PARTITION_DIR).join("quorum-state.kafka")).unwrap();
+                fs.remove_file(&Path::new(PARTITION_DIR).join("00000000000000000000.log.kafka"))
+                    .unwrap();
             }
             fs
         };
@@ -184,13 +185,13 @@ fn what_was_not_used_comes_back_byte_for_byte() {
     let (before, all) = (files(&fs), digest(&fs));
     assert!(all.iter().any(|l| l.starts_with("log a-1 from 0 to 156, ")), "{all:?}");
     assert!(all.iter().any(|l| l.starts_with("topic a ")), "{all:?}");
-    assert_eq!(run(&fs, Way::ToVltava), Ok(true));
+    assert_eq!(run(&fs, Direction::ToVltava), Ok(true));
     assert_eq!(digest(&fs), all);
     let image = ours(&fs);
     assert_eq!((image.position.offset, image.position.epoch), (156, 1));
     assert_eq!(image.features().level(RECORDS_VERSION), 1);
     assert_eq!(image.features().level("streams.version"), 1);
-    assert_eq!(run(&fs, Way::ToKafka), Ok(true));
+    assert_eq!(run(&fs, Direction::ToKafka), Ok(true));
     let kept = |path: &Path| {
         let name = path.to_string_lossy();
         !name.ends_with(".vltava") && !name.ends_with("takeover.json")
@@ -202,12 +203,12 @@ fn what_was_not_used_comes_back_byte_for_byte() {
 #[test]
 fn what_was_used_goes_back_with_higher_numbers() {
     let fs = kafkas();
-    let before = kafka::log::read(&fs, Path::new(FOLDER)).unwrap().unwrap();
-    run(&fs, Way::ToVltava).unwrap();
-    fs.remove_file(&Path::new(FOLDER).join("quorum-state.kafka")).unwrap();
-    fs.remove_file(&Path::new(FOLDER).join("00000000000000000000.log.kafka")).unwrap();
-    run(&fs, Way::ToKafka).unwrap();
-    let after = kafka::log::read(&fs, Path::new(FOLDER)).unwrap().unwrap();
+    let before = kafka::log::read(&fs, Path::new(PARTITION_DIR)).unwrap().unwrap();
+    run(&fs, Direction::ToVltava).unwrap();
+    fs.remove_file(&Path::new(PARTITION_DIR).join("quorum-state.kafka")).unwrap();
+    fs.remove_file(&Path::new(PARTITION_DIR).join("00000000000000000000.log.kafka")).unwrap();
+    run(&fs, Direction::ToKafka).unwrap();
+    let after = kafka::log::read(&fs, Path::new(PARTITION_DIR)).unwrap().unwrap();
     assert!(after.id > before.id && after.id.end > before.id.end);
     assert_eq!(after.image.features().level("streams.version"), 1);
     assert_eq!(after.image.features().level(RECORDS_VERSION), 0);
@@ -230,7 +231,7 @@ fn what_was_used_goes_back_with_higher_numbers() {
 /// Each of these is refused with its cause, and every byte is as it was.
 #[test]
 fn what_cannot_be_taken_over_is_left_alone() {
-    let log = format!("{FOLDER}/00000000000000000000.log");
+    let log = format!("{PARTITION_DIR}/00000000000000000000.log");
     /// What makes a directory one that is refused; it is given the path of the metadata log.
     type Spoil = fn(&SimFs, &str);
     let cases: [(&str, Spoil); 7] = [
@@ -267,7 +268,7 @@ fn what_cannot_be_taken_over_is_left_alone() {
         let lock = cause.contains("running").then(|| fs.lock(Path::new("/more/.lock")).unwrap());
         let before = files(&fs);
         let _ = fs.take_trace();
-        let refused = run(&fs, Way::ToVltava).unwrap_err();
+        let refused = run(&fs, Direction::ToVltava).unwrap_err();
         assert!(refused.contains(cause), "{refused}");
         assert_eq!(fs.take_trace(), Vec::<String>::new(), "{cause}");
         assert_eq!(files(&fs), before, "{cause}");
@@ -279,9 +280,9 @@ fn what_cannot_be_taken_over_is_left_alone() {
 fn a_full_disk_ends_nothing() {
     let fs = kafkas();
     fs.set_room(Some(100));
-    assert!(run(&fs, Way::ToVltava).unwrap_err().contains("/data"));
+    assert!(run(&fs, Direction::ToVltava).unwrap_err().contains("/data"));
     fs.free_disk();
-    run(&fs, Way::ToVltava).unwrap();
+    run(&fs, Direction::ToVltava).unwrap();
     assert!(ours(&fs).topics().by_name("a").is_some_and(|t| t.id != Uuid::ZERO));
     assert!(fs.open(Path::new("/data/takeover.json"), OpenMode::Read).is_ok());
 }
@@ -289,7 +290,9 @@ fn a_full_disk_ends_nothing() {
 #[test]
 fn a_corrupt_replica_is_not_given_to_kafka() {
     let fs = kafkas();
-    run(&fs, Way::ToVltava).unwrap();
+    run(&fs, Direction::ToVltava).unwrap();
     put(&fs, "/data/a-0/00000000000000000000.corrupt", b"");
-    assert!(run(&fs, Way::ToKafka).unwrap_err().contains("00000000000000000000.log is corrupt"));
+    assert!(
+        run(&fs, Direction::ToKafka).unwrap_err().contains("00000000000000000000.log is corrupt")
+    );
 }

@@ -73,11 +73,11 @@ impl StoppedNode<'_> {
             // Every node reads the same.
             return Ok(own.clone());
         }
-        let mut heard = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         let mut all = Vec::new();
         let own_id = own.as_ref().map(|own| own.id);
         if self.config.roles.controller {
-            heard.extend(own.is_some().then_some(self.config.node_id));
+            seen.extend(own.is_some().then_some(self.config.node_id));
         }
         all.extend(own);
         for path in from {
@@ -110,7 +110,7 @@ impl StoppedNode<'_> {
                         .to_owned(),
                 ));
             }
-            heard.insert(node);
+            seen.insert(node);
             all.push(found);
         }
         let epoch = all.iter().map(|m| m.epoch).max().unwrap_or(0);
@@ -119,7 +119,7 @@ impl StoppedNode<'_> {
             Some(recorded) => recorded.iter().map(|v| v.id).collect(),
             None => self.config.voters.iter().map(|v| v.id).collect(),
         };
-        let known = heard.intersection(&voters).count();
+        let known = seen.intersection(&voters).count();
         if voters.is_empty() && self.config.roles.controller {
             let text = "the quorum is static (kraft.version 0): set controller.quorum.voters as \
                      Kafka had it";
@@ -151,7 +151,7 @@ impl StoppedNode<'_> {
     ///
     /// # Errors
     /// The disk.
-    pub fn export(&self, plan: &Plan, dir: &Path) -> Result<PathBuf, TakeoverError> {
+    pub(crate) fn export(&self, plan: &Plan, dir: &Path) -> Result<PathBuf, TakeoverError> {
         if self.is_running {
             return Err(TakeoverError::Running(self.metadata_dir().to_owned()));
         }

@@ -35,21 +35,22 @@ mod exchange;
 mod exchange_test;
 mod exports;
 pub mod join;
-pub mod kafka;
+pub(crate) mod kafka;
 mod plan;
 pub(crate) mod rollback;
 pub(crate) mod settings;
 pub(crate) mod single;
 mod survey;
-pub mod swap;
+pub(crate) mod swap;
 pub(crate) mod tiered;
-pub mod zookeeper;
+pub(crate) mod zookeeper;
 #[cfg(test)]
 mod zookeeper_test;
 
+pub use exchange::Plan;
 pub(crate) use exchange::WAYS_FROM_ZOOKEEPER;
-pub use exchange::{Plan, StoppedNode, TakeoverError};
-pub use plan::{Finding, Findings, Weight};
+pub(crate) use exchange::{StoppedNode, TakeoverError};
+pub(crate) use plan::{Findings, Weight};
 
 use crate::{
     base::ports::Fs,
@@ -62,7 +63,7 @@ use crate::{
 ///
 /// # Errors
 /// As [`quorum::has_metadata`].
-pub fn has_metadata(fs: &dyn Fs, config: &ServerConfig) -> Result<bool, QuorumError> {
+pub(crate) fn has_metadata(fs: &dyn Fs, config: &ServerConfig) -> Result<bool, QuorumError> {
     match quorum::has_metadata(fs, &config.metadata_log_dir) {
         Err(QuorumError::Foreign(_)) if config.quorum.takeover_join => Ok(false),
         found => found,
@@ -77,5 +78,8 @@ pub(crate) fn time_ms(fs: &dyn Fs, config: &ServerConfig) -> Option<i64> {
             swap::LEDGER
         );
     });
-    ledger.ok()?.filter(|l| l.way == swap::Way::ToVltava && !config.quorum.takeover_join)?.time_ms
+    ledger
+        .ok()?
+        .filter(|l| l.way == swap::Direction::ToVltava && !config.quorum.takeover_join)?
+        .time_ms
 }

@@ -30,7 +30,7 @@ pub enum Weight {
     Refuses,
 }
 
-/// One thing to know, with its cause and cure.
+/// One thing to know, with its cause and fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// How it weighs.
@@ -51,13 +51,13 @@ impl Findings {
 
     /// Whether nothing is refused.
     #[must_use]
-    pub fn can_go(&self) -> bool {
+    pub(crate) fn can_go(&self) -> bool {
         self.0.iter().all(|f| f.weight != Weight::Refuses)
     }
 
     /// What is refused, a line each.
     #[must_use]
-    pub fn refusals(&self) -> String {
+    pub(crate) fn rejections(&self) -> String {
         let refused = self.0.iter().filter(|f| f.weight == Weight::Refuses);
         refused.map(|f| f.text.as_str()).collect::<Vec<_>>().join("\n")
     }
@@ -80,7 +80,7 @@ impl fmt::Display for Findings {
     }
 }
 
-/// What the metadata of Kafka asks for, and whether it is served.
+/// What the metadata of Kafka requires, and whether it is served.
 pub(super) fn judge_metadata(found: &KafkaMetadata, out: &mut Findings) {
     let image = &found.image;
     let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
@@ -329,7 +329,7 @@ mod tests {
         let planted = Record::Config { resource, key, value: Some("other:9092".to_owned()) };
         let mut findings = Findings::default();
         judge_mirror(&image_of(Position::START, [planted]).unwrap(), &mut findings);
-        assert!(findings.refusals().contains("--delete-config vltava.mirror.source"));
+        assert!(findings.rejections().contains("--delete-config vltava.mirror.source"));
     }
 
     #[test]
@@ -347,7 +347,7 @@ mod tests {
 
     #[test]
     fn no_broker_is_left_behind() {
-        let said = |brokers: &[(&str, bool)]| {
+        let describe = |brokers: &[(&str, bool)]| {
             let records = (1..).zip(brokers).map(|(id, (feature, fenced))| {
                 Record::RegisterBroker(RegisterBroker {
                     id: NodeId(id),
@@ -365,14 +365,15 @@ mod tests {
             let image = image_of(Position { offset: 9, epoch: 1 }, records).unwrap();
             let mut findings = Findings::default();
             judge_brokers(&image, &mut findings);
-            findings.refusals()
+            findings.rejections()
         };
         let (ours, theirs) = (RECORDS_VERSION, METADATA_VERSION);
         assert!(
-            said(&[(ours, false), (theirs, false)]).contains("broker 2 still runs Apache Kafka")
+            describe(&[(ours, false), (theirs, false)])
+                .contains("broker 2 still runs Apache Kafka")
         );
         // Those that are stopped can be taken over later; and a cluster may be taken over as a whole.
-        assert_eq!(said(&[(ours, false), (theirs, true)]), "");
-        assert_eq!(said(&[(theirs, false), (theirs, false)]), "");
+        assert_eq!(describe(&[(ours, false), (theirs, true)]), "");
+        assert_eq!(describe(&[(theirs, false), (theirs, false)]), "");
     }
 }

@@ -16,7 +16,7 @@ use super::{
     plan::{CIDR_SINCE, Findings, Weight, some},
     settings,
     survey::{corrupt_segment, lost_ids},
-    swap::{Ledger, Way},
+    swap::{Direction, Ledger},
 };
 use crate::{
     base::{
@@ -50,7 +50,7 @@ const READS_OFFSET_VALUE_4: Release = (3, 5);
 /// The first release that starts with a `-stray` directory.
 const KNOWS_STRAYS: Release = (3, 7);
 const WINDOW: usize = 4 << 20;
-const INFLATED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// The edits that Apache Kafka needs in the node's configuration; `raw` has all its keys.
 pub(crate) fn judge_file(
@@ -238,19 +238,19 @@ fn judge_reverts(image: &Image, out: &mut Findings) {
 
 /// Whether a partition of `__consumer_offsets` has an offset commit of version 4, as earlier versions of
 /// Vltava wrote at every feature level.
-fn has_new_offsets(fs: &dyn Fs, folder: &Path) -> io::Result<bool> {
+fn has_new_offsets(fs: &dyn Fs, partition_dir: &Path) -> io::Result<bool> {
     let mut scratch = Scratch::default();
     for segment in fs
-        .read_dir(folder)?
+        .read_dir(partition_dir)?
         .iter()
         .filter(|e| matches!(names::parse_file(&e.name), Some((_, names::LOG))))
     {
-        let file = fs.open(&folder.join(&segment.name), OpenMode::Read)?;
+        let file = fs.open(&partition_dir.join(&segment.name), OpenMode::Read)?;
         let mut scanner = Scanner::new(file, 0, segment.len, WINDOW);
         // Kafka's recovery truncates a torn end.
         while let Some(Ok((at, header))) = scanner.next_batch()? {
             let records =
-                section(&header, scanner.body(at, &header)?, INFLATED_BYTES_MAX, &mut scratch)
+                section(&header, scanner.body(at, &header)?, DECOMPRESSED_BYTES_MAX, &mut scratch)
                     .map_err(io::Error::other)?;
             let mut records = Records::new(&records, header.records_count).flatten();
             if !header.is_control()
@@ -358,13 +358,13 @@ impl StoppedNode<'_> {
     ///
     /// # Errors
     /// What the plan refuses, or the disk: then it can be run again.
-    pub fn rollback(&self, from: &[PathBuf]) -> Result<bool, TakeoverError> {
-        let Some(plan) = self.due(Way::ToKafka, from)? else { return Ok(false) };
+    pub(crate) fn rollback(&self, from: &[PathBuf]) -> Result<bool, TakeoverError> {
+        let Some(plan) = self.due(Direction::ToKafka, from)? else { return Ok(false) };
         let (found, swap) = (&plan.metadata, self.swap());
-        let taken = self.ledger()?.filter(|ledger| ledger.way == Way::ToVltava);
+        let taken = self.ledger()?.filter(|ledger| ledger.way == Direction::ToVltava);
         // Without an entry of ours all that Kafka had is still true.
         let is_untouched = taken.as_ref().is_some_and(|l| l.offset == found.image.position.offset)
-            && swap.keeps(Way::ToKafka).map_err(at(self.metadata_dir()))?;
+            && swap.keeps(Direction::ToKafka).map_err(at(self.metadata_dir()))?;
         let lowered = taken.map(|ledger| ledger.lowered).unwrap_or_default();
         let id = SnapshotId { epoch: later_epoch(found.id.epoch), end: found.id.end + 1 };
         if !is_untouched {
@@ -374,14 +374,14 @@ impl StoppedNode<'_> {
             }
         }
         let numbers = (id.end, id.epoch);
-        let mut ledger = Ledger::begin(Way::ToKafka, is_untouched, numbers, BTreeMap::new());
+        let mut ledger = Ledger::begin(Direction::ToKafka, is_untouched, numbers, BTreeMap::new());
         swap.go_on(&mut ledger).map_err(at(self.metadata_dir()))?;
         Ok(true)
     }
 
     fn write_kafkas(
         &self,
-        folder: &Path,
+        partition_dir: &Path,
         id: SnapshotId,
         found: &KafkaMetadata,
         lowered: &BTreeMap<String, i16>,
@@ -405,7 +405,7 @@ impl StoppedNode<'_> {
         let records: Vec<_> = records.chain(absent).map(|r| known_at(version, r)).collect();
         let voters = found.voters.as_deref();
         let content = snapshot::encode(id, records.clone(), version, voters, self.now_ms)?;
-        let path = folder.join(id.file_name());
+        let path = partition_dir.join(id.file_name());
         self.fs.write_atomic(&path, &content).map_err(at(&path))?;
         let read = log::read_snapshot(&**self.fs, id, &path)?;
         let written = image_of(read.image.position, records)?;
@@ -416,7 +416,7 @@ impl StoppedNode<'_> {
     }
 }
 
-/// The record without what only we know; `None` if nothing is left. Controllers register anew.
+/// The record without what only we know; `None` if nothing is left. Controllers re-register.
 fn for_kafka(mut record: Record) -> Option<Record> {
     match &mut record {
         Record::FeatureLevel { name, .. } if name.starts_with(OURS) || **name == *KRAFT_VERSION => {

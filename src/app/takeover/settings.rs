@@ -36,7 +36,7 @@ fn rewritten(
     image: &Image,
     change: impl Fn(ResourceType, &mut Configs) -> Vec<String>,
 ) -> (Vec<Record>, BTreeMap<String, Vec<String>>) {
-    let (mut records, mut all, mut said) =
+    let (mut records, mut all, mut changes) =
         (Vec::new(), BTreeMap::<_, Configs>::new(), BTreeMap::<_, Vec<_>>::new());
     for record in image.to_records() {
         match record {
@@ -54,13 +54,13 @@ fn rewritten(
                 (_, "") => "all brokers".to_owned(),
                 (_, id) => format!("broker {id}"),
             };
-            said.entry(line).or_default().push(name);
+            changes.entry(line).or_default().push(name);
         }
         let record =
             |(key, value)| Record::Config { resource: resource.clone(), key, value: Some(value) };
         records.extend(configs.into_iter().map(record));
     }
-    (records, said)
+    (records, changes)
 }
 
 fn from_kafka(kind: ResourceType, configs: &mut Configs) -> Vec<String> {
@@ -136,8 +136,8 @@ pub(crate) fn layers(image: &Image, config: &ServerConfig) -> Layers {
     }
 }
 
-fn add_changes(said: &BTreeMap<String, Vec<String>>, out: &mut Findings) {
-    for (line, resources) in said {
+fn add_changes(changes: &BTreeMap<String, Vec<String>>, out: &mut Findings) {
+    for (line, resources) in changes {
         out.add(Weight::Changes, format!("{line} ({})", resources.join(", ")));
     }
 }
@@ -211,8 +211,8 @@ pub(super) fn judge(image: &Image, config: &ServerConfig, release: Release, out:
 
 /// What becomes of the configs in a rollback to Kafka `oldest` or later, and what some releases reject.
 pub(super) fn judge_rollback(image: &Image, oldest: Release, out: &mut Findings) {
-    let (records, said) = rewritten(image, |kind, configs| to_kafka(kind, configs, oldest));
-    add_changes(&said, out);
+    let (records, changes) = rewritten(image, |kind, configs| to_kafka(kind, configs, oldest));
+    add_changes(&changes, out);
     let mut edits: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for record in records {
         let Record::Config { resource, key, value: Some(value) } = record else { continue };

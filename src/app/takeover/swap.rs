@@ -3,7 +3,7 @@
 //!
 //! `takeover.json` in the metadata directory says how far it is. As long as it is not done, every
 //! `meta.properties` has a version that neither system knows: no node starts, and no container image
-//! formats the directory anew. Neither system looks at the files that are kept here: they end in
+//! reformats the directory. Neither system looks at the files that are kept here: they end in
 //! `.kafka` or `.vltava`.
 
 use std::{
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The file that says how far an exchange is.
-pub const LEDGER: &str = "takeover.json";
+pub(crate) const LEDGER: &str = "takeover.json";
 /// The true `meta.properties` while an exchange is under way.
 const KEPT_PROPERTIES: &str = "meta.properties.takeover";
 /// `meta.properties` as it was when the cluster had ZooKeeper.
@@ -38,17 +38,17 @@ const SMALL_BYTES_MAX: u64 = 64 * 1024;
 
 /// Which system the directories are for when the exchange is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub(crate) enum Direction {
     /// `takeover run`.
     ToVltava,
     /// `takeover rollback`.
     ToKafka,
 }
 
-impl Way {
+impl Direction {
     /// The command that goes this way.
     #[must_use]
-    pub const fn command(self) -> &'static str {
+    pub(crate) const fn command(self) -> &'static str {
         match self {
             Self::ToVltava => "run",
             Self::ToKafka => "rollback",
@@ -98,11 +98,11 @@ impl Phase {
 
 /// What `takeover.json` says.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// Where the exchange leads.
-    pub way: Way,
+    pub way: Direction,
     phase: Phase,
-    /// The metadata that was kept before comes back as it was; else what was made anew.
+    /// The metadata that was kept before comes back as it was; else what was rebuilt.
     restores: bool,
     /// Where the new metadata begins: after all offsets that either system used.
     pub offset: Offset,
@@ -119,8 +119,8 @@ pub struct Ledger {
 impl Ledger {
     /// An exchange that begins: `next` is made.
     #[must_use]
-    pub const fn begin(
-        way: Way,
+    pub(crate) const fn begin(
+        way: Direction,
         restores: bool,
         (offset, epoch): (Offset, LeaderEpoch),
         lowered: BTreeMap<String, i16>,
@@ -139,7 +139,7 @@ impl Ledger {
 
     /// Whether nothing of it is left to do.
     #[must_use]
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.phase == Phase::Done
     }
 
@@ -159,7 +159,7 @@ impl Ledger {
         let number = |key: &str| all.get(key)?.as_i64();
         let lowered = all.get("lowered")?.as_object()?.iter();
         Some(Self {
-            way: [Way::ToVltava, Way::ToKafka]
+            way: [Direction::ToVltava, Direction::ToKafka]
                 .into_iter()
                 .find(|way| Some(way.command()) == word("command"))?,
             phase: Phase::ALL.iter().find(|(_, name)| Some(*name) == word("phase"))?.0,
@@ -178,7 +178,7 @@ impl Ledger {
 
 /// The directories of a stopped node.
 #[derive(Debug)]
-pub struct Swap<'a> {
+pub(crate) struct Swap<'a> {
     /// The file system.
     pub fs: &'a dyn Fs,
     /// All directories of the node.
@@ -191,7 +191,7 @@ pub struct Swap<'a> {
 ///
 /// # Errors
 /// It cannot be read.
-pub fn meta_properties(fs: &dyn Fs, path: &Path) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn meta_properties(fs: &dyn Fs, path: &Path) -> io::Result<Option<Vec<u8>>> {
     for path in [&path.with_file_name(KEPT_PROPERTIES), path] {
         match fs.read(path, META_PROPERTIES_BYTES_MAX) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -201,14 +201,9 @@ pub fn meta_properties(fs: &dyn Fs, path: &Path) -> io::Result<Option<Vec<u8>>> 
     Ok(None)
 }
 
-/// `text` of a `meta.properties` as a node without ZooKeeper has it.
-#[must_use]
-pub fn upgraded(text: Vec<u8>) -> Vec<u8> {
-    upgraded_in(None, text)
-}
-
-/// As [`upgraded`]; a file without a cluster id gets `cluster_id`.
-pub(super) fn upgraded_in(cluster_id: Option<&str>, text: Vec<u8>) -> Vec<u8> {
+/// `text` of a `meta.properties` as a node without ZooKeeper has it. A file without a cluster id
+/// gets `cluster_id`.
+pub(super) fn upgraded(cluster_id: Option<&str>, text: Vec<u8>) -> Vec<u8> {
     match MetaProperties::parse(&properties::decode(&text)) {
         Ok(meta) if meta.version == 0 => {
             let cluster_id = meta.cluster_id.or_else(|| cluster_id.map(str::to_owned));
@@ -224,7 +219,7 @@ pub(super) fn upgraded_in(cluster_id: Option<&str>, text: Vec<u8>) -> Vec<u8> {
 ///
 /// # Errors
 /// `takeover.json` cannot be read, or is none of ours.
-pub fn ledger(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<Option<Ledger>> {
+pub(crate) fn ledger(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<Option<Ledger>> {
     let text = match fs.read(&metadata_dir.join(LEDGER), SMALL_BYTES_MAX) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         text => text?,
@@ -238,19 +233,19 @@ pub fn ledger(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<Option<Ledger>> {
 ///
 /// # Errors
 /// The disk.
-pub fn put_aside(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<()> {
+pub(crate) fn put_aside(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<()> {
     match has_metadata(fs, metadata_dir) {
         Err(QuorumError::Foreign(_)) => {
             let swap = Swap { fs, metadata_dir, dirs: &[] };
-            swap.drop_older(Way::ToVltava.old_suffix())?;
-            swap.keep(Way::ToVltava.old_suffix())
+            swap.drop_older(Direction::ToVltava.old_suffix())?;
+            swap.keep(Direction::ToVltava.old_suffix())
         }
         _ => Ok(()),
     }
 }
 
 impl Swap<'_> {
-    fn folder(&self) -> PathBuf {
+    fn partition_dir(&self) -> PathBuf {
         self.metadata_dir.join(METADATA_LOG)
     }
 
@@ -258,12 +253,12 @@ impl Swap<'_> {
     ///
     /// # Errors
     /// The disk.
-    pub fn make_next(&self) -> io::Result<PathBuf> {
-        let next = self.folder().join(NEXT);
+    pub(crate) fn make_next(&self) -> io::Result<PathBuf> {
+        let next = self.partition_dir().join(NEXT);
         self.fs.remove_dir_all(&next)?;
         self.fs.create_dir_all(&next.join(METADATA_LOG))?;
         self.fs.sync_dir(&next)?;
-        self.fs.sync_dir(&self.folder())?;
+        self.fs.sync_dir(&self.partition_dir())?;
         self.fs.sync_dir(self.metadata_dir)?;
         Ok(next)
     }
@@ -272,16 +267,16 @@ impl Swap<'_> {
     ///
     /// # Errors
     /// The disk.
-    pub fn keeps(&self, way: Way) -> io::Result<bool> {
+    pub(crate) fn keeps(&self, way: Direction) -> io::Result<bool> {
         let suffix = way.back().old_suffix();
-        Ok(self.fs.read_dir(&self.folder())?.iter().any(|e| e.name.ends_with(suffix)))
+        Ok(self.fs.read_dir(&self.partition_dir())?.iter().any(|e| e.name.ends_with(suffix)))
     }
 
     /// Does all that is left of an exchange.
     ///
     /// # Errors
     /// The disk. It can go on later.
-    pub fn go_on(&self, ledger: &mut Ledger) -> io::Result<()> {
+    pub(crate) fn go_on(&self, ledger: &mut Ledger) -> io::Result<()> {
         while !ledger.is_done() {
             self.write(ledger)?;
             ledger.phase = match ledger.phase {
@@ -318,8 +313,10 @@ impl Swap<'_> {
 
     /// Removes what an earlier exchange of the same way kept: the system has gone on since.
     fn drop_older(&self, suffix: &str) -> io::Result<()> {
-        for entry in self.fs.read_dir(&self.folder())?.iter().filter(|e| e.name.ends_with(suffix)) {
-            self.fs.remove_file(&self.folder().join(&entry.name))?;
+        for entry in
+            self.fs.read_dir(&self.partition_dir())?.iter().filter(|e| e.name.ends_with(suffix))
+        {
+            self.fs.remove_file(&self.partition_dir().join(&entry.name))?;
         }
         Ok(())
     }
@@ -330,7 +327,7 @@ impl Swap<'_> {
         self.fs.remove_file(&dir.join(MANIFEST))?;
         let path = dir.join(META_PROPERTIES);
         let Some(text) = meta_properties(self.fs, &path)? else { return Ok(()) };
-        let upgraded = upgraded_in(cluster_id, text.clone());
+        let upgraded = upgraded(cluster_id, text.clone());
         if upgraded != text {
             self.fs.write_atomic(&dir.join(ZOOKEEPER_PROPERTIES), &text)?;
         }
@@ -352,36 +349,40 @@ impl Swap<'_> {
 
     /// Gives the old metadata other names.
     fn keep(&self, suffix: &str) -> io::Result<()> {
-        let folder = self.folder();
+        let partition_dir = self.partition_dir();
         let is_kept = |name: &str| {
-            [Way::ToVltava, Way::ToKafka].iter().any(|way| name.ends_with(way.old_suffix()))
+            [Direction::ToVltava, Direction::ToKafka]
+                .iter()
+                .any(|way| name.ends_with(way.old_suffix()))
         };
-        for entry in self.fs.read_dir(&folder)?.iter().filter(|e| !e.is_dir && !is_kept(&e.name)) {
-            let to = folder.join(format!("{}{suffix}", entry.name));
-            self.fs.rename(&folder.join(&entry.name), &to)?;
+        for entry in
+            self.fs.read_dir(&partition_dir)?.iter().filter(|e| !e.is_dir && !is_kept(&e.name))
+        {
+            let to = partition_dir.join(format!("{}{suffix}", entry.name));
+            self.fs.rename(&partition_dir.join(&entry.name), &to)?;
         }
-        self.fs.sync_dir(&folder)
+        self.fs.sync_dir(&partition_dir)
     }
 
     /// Gives the new metadata its names.
     fn place(&self, ledger: &Ledger) -> io::Result<()> {
-        let folder = self.folder();
+        let partition_dir = self.partition_dir();
         if ledger.restores {
             let suffix = ledger.way.back().old_suffix();
-            for entry in self.fs.read_dir(&folder)? {
+            for entry in self.fs.read_dir(&partition_dir)? {
                 if let Some(name) = entry.name.strip_suffix(suffix) {
-                    self.fs.rename(&folder.join(&entry.name), &folder.join(name))?;
+                    self.fs.rename(&partition_dir.join(&entry.name), &partition_dir.join(name))?;
                 }
             }
-            return self.fs.sync_dir(&folder);
+            return self.fs.sync_dir(&partition_dir);
         }
-        let next = folder.join(NEXT);
+        let next = partition_dir.join(NEXT);
         let made = next.join(METADATA_LOG);
         if self.fs.stat(&made)?.is_some() {
             for entry in self.fs.read_dir(&made)? {
-                self.fs.rename(&made.join(&entry.name), &folder.join(&entry.name))?;
+                self.fs.rename(&made.join(&entry.name), &partition_dir.join(&entry.name))?;
             }
-            self.fs.sync_dir(&folder)?;
+            self.fs.sync_dir(&partition_dir)?;
         }
         self.fs.remove_dir_all(&next)
     }

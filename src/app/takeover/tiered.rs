@@ -49,7 +49,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    fn folder(&self) -> PathBuf {
+    fn partition_dir(&self) -> PathBuf {
         self.log_dir.join(self.tp.to_string())
     }
 }
@@ -179,19 +179,19 @@ impl StoppedNode<'_> {
                 self.offsets_file(dir, OffsetFile::LogStart)?
             };
             for tp in here {
-                let (folder, Some(id)) =
+                let (partition_dir, Some(id)) =
                     (dir.join(tp.to_string()), image.topics().id_of(&tp.topic))
                 else {
                     continue;
                 };
-                let files = self.fs.read_dir(&folder).map_err(at(&folder))?;
+                let files = self.fs.read_dir(&partition_dir).map_err(at(&partition_dir))?;
                 let segments = files.iter().filter_map(|file| names::parse_file(&file.name));
                 let local_start = segments
                     .filter(|(_, kind)| *kind == names::LOG)
                     .map(|(base, _)| base)
                     .min()
                     .unwrap_or(0);
-                let mut epochs = read_epochs(&**self.fs, &folder.join(names::EPOCHS))?;
+                let mut epochs = read_epochs(&**self.fs, &partition_dir.join(names::EPOCHS))?;
                 let start = starts.get(&tp).copied().unwrap_or(0);
                 epochs.drain(..epochs.iter().rposition(|e| e.start <= start).unwrap_or(0));
                 epochs.iter_mut().for_each(|e| e.start = e.start.max(start));
@@ -210,15 +210,17 @@ impl StoppedNode<'_> {
     /// Keeps what opening the logs forgets.
     pub(super) fn save_tiered_epochs(&self, image: &Image) -> Result<(), TakeoverError> {
         for replica in self.tiered_replicas(image)? {
-            let folder = replica.folder();
+            let partition_dir = replica.partition_dir();
             // A marker from before a rollback would report the segments that Kafka has deleted as
             // lost.
-            for file in self.fs.read_dir(&folder).map_err(at(&folder))? {
+            for file in self.fs.read_dir(&partition_dir).map_err(at(&partition_dir))? {
                 if file.name.starts_with(names::START_MARKER) {
-                    self.fs.remove_file(&folder.join(file.name)).map_err(at(&folder))?;
+                    self.fs
+                        .remove_file(&partition_dir.join(file.name))
+                        .map_err(at(&partition_dir))?;
                 }
             }
-            write_epochs(&**self.fs, &folder.join(names::KAFKA_EPOCHS), &replica.epochs)?;
+            write_epochs(&**self.fs, &partition_dir.join(names::KAFKA_EPOCHS), &replica.epochs)?;
         }
         Ok(())
     }
@@ -232,14 +234,15 @@ impl StoppedNode<'_> {
     ) -> Result<(), TakeoverError> {
         let mut starts = BTreeMap::<_, Vec<_>>::new();
         for replica in replicas {
-            let saved = || read_epochs(&**self.fs, &replica.folder().join(names::KAFKA_EPOCHS));
+            let saved =
+                || read_epochs(&**self.fs, &replica.partition_dir().join(names::KAFKA_EPOCHS));
             let mut epochs = remote(replica.key).map_or_else(saved, Ok)?;
             let (Some(first), Some(last)) = (epochs.first().copied(), epochs.last().copied())
             else {
                 continue;
             };
             epochs.extend(replica.epochs.iter().filter(|e| e.epoch > last.epoch));
-            write_epochs(&**self.fs, &replica.folder().join(names::EPOCHS), &epochs)?;
+            write_epochs(&**self.fs, &replica.partition_dir().join(names::EPOCHS), &epochs)?;
             starts.entry(&replica.log_dir).or_default().push((replica.tp.clone(), first.start));
         }
         starts
@@ -274,21 +277,23 @@ impl StoppedNode<'_> {
                 }
                 log.extend_from_slice(&batch.finish());
             }
-            let folder = dir.join(tp.to_string());
-            self.fs.create_dir_all(&folder).map_err(at(&folder))?;
-            for file in self.fs.read_dir(&folder).map_err(at(&folder))? {
-                self.fs.remove_file(&folder.join(file.name)).map_err(at(&folder))?;
+            let partition_dir = dir.join(tp.to_string());
+            self.fs.create_dir_all(&partition_dir).map_err(at(&partition_dir))?;
+            for file in self.fs.read_dir(&partition_dir).map_err(at(&partition_dir))? {
+                self.fs.remove_file(&partition_dir.join(file.name)).map_err(at(&partition_dir))?;
             }
             let id = format!("version: 0\ntopic_id: {}\n", topic.id);
             for (name, content) in [
                 (names::PARTITION_METADATA.to_owned(), id.as_bytes()),
                 (names::file(0, names::LOG), &log),
             ] {
-                self.fs.write_atomic(&folder.join(name), content).map_err(at(&folder))?;
+                self.fs
+                    .write_atomic(&partition_dir.join(name), content)
+                    .map_err(at(&partition_dir))?;
             }
             write_epochs(
                 &**self.fs,
-                &folder.join(names::EPOCHS),
+                &partition_dir.join(names::EPOCHS),
                 &[Epoch { epoch: 0, start: 0 }][..values.len().min(1)],
             )?;
             ends.entry(dir).or_default().push((tp, values.len() as Offset));

@@ -33,7 +33,7 @@ const DEFAULT: &str = "<default>";
 /// Where clients before 0.9 keep their groups. Only the names of those are read.
 pub(crate) const CONSUMERS: &str = "/consumers";
 /// The trees of znodes that hold metadata.
-pub const ROOTS: [&str; 15] = [
+pub(crate) const ROOTS: [&str; 15] = [
     "/feature",
     "/migration",
     CONSUMERS,
@@ -63,14 +63,14 @@ pub struct Znode {
 }
 
 /// Znodes by path, below the chroot.
-pub type Znodes = BTreeMap<String, Znode>;
+pub(crate) type Znodes = BTreeMap<String, Znode>;
 
 /// Why a cluster cannot be taken over from ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ZookeeperError {
     /// Something must be done first.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// A znode is not what Apache Kafka writes there.
     #[error("znode {path}: {what}")]
     Znode {
@@ -133,7 +133,7 @@ impl<'a> Node<'a> {
 /// # Errors
 /// Brokers run, something is under way, or a znode is not understood.
 pub(super) fn read(znodes: &Znodes, may_run: bool) -> Result<KafkaMetadata> {
-    let refused = |text: &str| Err(ZookeeperError::Refused(text.to_owned()));
+    let refused = |text: &str| Err(ZookeeperError::Rejected(text.to_owned()));
     if !znodes.contains_key("/brokers/topics") {
         return refused(
             "no Apache Kafka cluster found in ZooKeeper: the address may lack the chroot path of \
@@ -147,7 +147,7 @@ pub(super) fn read(znodes: &Znodes, may_run: bool) -> Result<KafkaMetadata> {
             "broker {id} is running, or its ZooKeeper session has not expired yet: stop all \
                  brokers first"
         );
-        return Err(ZookeeperError::Refused(text));
+        return Err(ZookeeperError::Rejected(text));
     }
     if znodes.contains_key("/admin/reassign_partitions") {
         return refused("a partition reassignment is in progress: wait for it to complete");
@@ -169,13 +169,13 @@ pub(super) fn read(znodes: &Znodes, may_run: bool) -> Result<KafkaMetadata> {
     // Offsets and epochs of a metadata log begin here.
     let id = SnapshotId { epoch: 1, end: 1 };
     let image = image_of(Position { offset: 0, epoch: 1 }, reader.records)
-        .map_err(|e| ZookeeperError::Refused(e.to_string()))?;
+        .map_err(|e| ZookeeperError::Rejected(e.to_string()))?;
     Ok(KafkaMetadata { id, epoch: 1, image: Arc::new(image), ..KafkaMetadata::default() })
 }
 
 /// The cluster's id.
 #[must_use]
-pub fn cluster_id(znodes: &Znodes) -> Option<String> {
+pub(crate) fn cluster_id(znodes: &Znodes) -> Option<String> {
     let value: Value = serde_json::from_slice(&znodes.get("/cluster/id")?.data).ok()?;
     value.get("id")?.as_str().map(str::to_owned)
 }
@@ -293,7 +293,7 @@ impl<'a> Reader<'a> {
                 let name: Arc<str> = if name == DEFAULT { "".into() } else { name.into() };
                 for (key, value) in self.keys(path)? {
                     if kind == ResourceType::Broker && is_encrypted(&key, &value) {
-                        return Err(ZookeeperError::Refused(format!(
+                        return Err(ZookeeperError::Rejected(format!(
                             "{key} of {path} is encrypted: remove it there with kafka-configs.sh, \
                              and set it in server.properties"
                         )));

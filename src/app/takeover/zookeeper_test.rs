@@ -106,8 +106,8 @@ fn everything_comes_along() {
     assert_eq!(limits(None, None), [Limit(100_000.0)]);
     assert_eq!(limits(Some("al ice"), Some(None)), [Limit(5.0)]);
     let (_, acl) = image.acls().iter().next().unwrap();
-    let told = "ALLOW User:alice to DESCRIBE_CONFIGS on PREFIXED TOPIC a from host *";
-    assert_eq!(acl.to_string(), told);
+    let message = "ALLOW User:alice to DESCRIBE_CONFIGS on PREFIXED TOPIC a from host *";
+    assert_eq!(acl.to_string(), message);
     assert_eq!(image.next_producer_id(), 1000);
 }
 
@@ -133,8 +133,8 @@ fn what_is_not_ready_is_refused_with_the_cause() {
         ("/config/users/bob", r#"{"version":1,"config":{"producer_byte_rate":"much"}}"#),
         ("/kafka-acl/Topic/b", r#"{"acls":[{"principal":"alice"}]}"#),
     ] {
-        let told = refused(path, data);
-        assert!(told.starts_with(&format!("znode {path}: ")), "{told}");
+        let message = refused(path, data);
+        assert!(message.starts_with(&format!("znode {path}: ")), "{message}");
     }
-    assert!(matches!(read(&Znodes::new(), false), Err(ZookeeperError::Refused(_))));
+    assert!(matches!(read(&Znodes::new(), false), Err(ZookeeperError::Rejected(_))));
 }

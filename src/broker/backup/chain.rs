@@ -125,7 +125,7 @@ pub(super) fn begin(log: &Noted, clock_ms: i64) -> Chain {
     }
 }
 
-/// The batch that [`fit`] has to be told about, if any.
+/// The batch that [`fit`] needs, if any.
 pub(super) fn tip_to_find(chain: &Chain, log: &Noted) -> Option<Tip> {
     let is_within = (log.start.floor() + 1..=log.end.log_end).contains(&chain.end);
     chain.tip.filter(|_| is_within && chain.author != Some(log.author))
@@ -223,7 +223,7 @@ fn has_overdue_values(chain: &Chain, erase_before_ms: i64) -> bool {
 
 /// One step that makes a chain shorter or smaller.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Upkeep {
+pub(super) enum Maintenance {
     /// Upload the whole log again.
     Replace,
     /// The first link is a page with expired pieces: put its pieces in its place.
@@ -238,9 +238,9 @@ pub(super) enum Upkeep {
     Reencrypt(usize),
 }
 
-/// What decides on upkeep, besides the chain and its log.
+/// What decides on maintenance, besides the chain and its log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct ChainOptions {
     /// Of the point that is being written.
     pub(super) number: u64,
     pub(super) erase_before_ms: i64,
@@ -261,8 +261,8 @@ fn runs(links: &[Link], wanted: impl Fn(&Link) -> bool) -> Vec<Range<usize>> {
     runs
 }
 
-fn next_merge(links: &[Link], run: Range<usize>, terms: Terms) -> Option<Upkeep> {
-    let Terms { erase_before_ms, limits, .. } = terms;
+fn next_merge(links: &[Link], run: Range<usize>, opts: ChainOptions) -> Option<Maintenance> {
+    let ChainOptions { erase_before_ms, limits, .. } = opts;
     let level_of = |range: &Range<usize>| links[range.start].level;
 
     // As much of the run as one piece takes.
@@ -276,10 +276,10 @@ fn next_merge(links: &[Link], run: Range<usize>, terms: Terms) -> Option<Upkeep>
     // Nothing will join small pieces that a large one follows, and a pack keeps a page from forming.
     let is_enclosed = links[run.end..].iter().any(|link| !link.is_packed);
     if total >= limits.piece_bytes || is_enclosed {
-        return Some(Upkeep::Merge { level: level_of(&front), links: front, may_pack: false });
+        return Some(Maintenance::Merge { level: level_of(&front), links: front, may_pack: false });
     }
     if links[run.clone()].iter().any(|link| link.written_ms < erase_before_ms) {
-        return Some(Upkeep::Merge { level: level_of(&run), links: run, may_pack: true });
+        return Some(Maintenance::Merge { level: level_of(&run), links: run, may_pack: true });
     }
 
     let mut at = run.start;
@@ -287,7 +287,7 @@ fn next_merge(links: &[Link], run: Range<usize>, terms: Terms) -> Option<Upkeep>
         let range = at..at + same.len();
         at = range.end;
         let level = same[0].level.saturating_add(1);
-        (same.len() >= limits.fan_in).then_some(Upkeep::Merge {
+        (same.len() >= limits.fan_in).then_some(Maintenance::Merge {
             links: range,
             level,
             may_pack: true,
@@ -295,42 +295,46 @@ fn next_merge(links: &[Link], run: Range<usize>, terms: Terms) -> Option<Upkeep>
     })
 }
 
-/// The next step of upkeep for a chain that continues `log`.
-pub(super) fn next_upkeep(chain: &Chain, log: &Noted, terms: Terms) -> Option<Upkeep> {
+/// The next maintenance step for a chain that continues `log`.
+pub(super) fn next_maintenance(
+    chain: &Chain,
+    log: &Noted,
+    opts: ChainOptions,
+) -> Option<Maintenance> {
     let (links, floor) = (&chain.links[..], log.start.floor());
     let first = links.first()?;
 
     let packed = links.iter().filter(|link| link.is_packed).count() as u64;
     let is_bloated = bytes(chain) > log.end.bytes.saturating_mul(2) + OBSOLETE_BYTES_MAX
         || packed > PACKED_MAX + (log.end.bytes >> 20);
-    let is_new = first.number == terms.number;
-    if has_overdue_values(chain, terms.erase_before_ms)
+    let is_new = first.number == opts.number;
+    if has_overdue_values(chain, opts.erase_before_ms)
         || (chain.is_compacted && is_bloated && !is_new)
     {
-        return Some(Upkeep::Replace);
+        return Some(Maintenance::Replace);
     }
 
     if first.from < floor && is_page(first) {
-        return Some(Upkeep::Unfold);
+        return Some(Maintenance::Unfold);
     }
-    if first.from < floor && first.written_ms < terms.erase_before_ms {
-        return Some(Upkeep::Trim);
+    if first.from < floor && first.written_ms < opts.erase_before_ms {
+        return Some(Maintenance::Trim);
     }
 
     let is_mergeable = |link: &Link| {
-        link.is_packed && !link.is_final && link.from >= floor && link.number < terms.number
+        link.is_packed && !link.is_final && link.from >= floor && link.number < opts.number
     };
-    let merge = runs(links, is_mergeable).into_iter().find_map(|run| next_merge(links, run, terms));
+    let merge = runs(links, is_mergeable).into_iter().find_map(|run| next_merge(links, run, opts));
 
     // Not the first piece, whose page would be unfolded again at once.
     let is_foldable = |link: &Link| !link.is_packed && !is_page(link) && link.from > floor;
-    let size = terms.limits.page_links;
+    let size = opts.limits.page_links;
     let long = runs(links, is_foldable).into_iter().find(|run| run.len() >= size);
-    let fold = long.map(|run| Upkeep::Fold(run.start..run.start + size));
+    let fold = long.map(|run| Maintenance::Fold(run.start..run.start + size));
 
     let has_other_key =
-        |link: &Link| is_page(link) && terms.key_id.is_some() && link.key_id != terms.key_id;
-    merge.or(fold).or_else(|| links.iter().position(has_other_key).map(Upkeep::Reencrypt))
+        |link: &Link| is_page(link) && opts.key_id.is_some() && link.key_id != opts.key_id;
+    merge.or(fold).or_else(|| links.iter().position(has_other_key).map(Maintenance::Reencrypt))
 }
 
 #[cfg(test)]
@@ -353,8 +357,8 @@ mod tests {
         }
     }
 
-    fn terms(number: u64) -> Terms {
-        Terms { number, erase_before_ms: 0, limits: Limits::default(), key_id: None }
+    fn opts(number: u64) -> ChainOptions {
+        ChainOptions { number, erase_before_ms: 0, limits: Limits::default(), key_id: None }
     }
 
     /// A week of rounds that each add `length` bytes. Returns the most links, and the bytes uploaded.
@@ -366,10 +370,12 @@ mod tests {
             let is_packed = length < limits.small_bytes;
             chain.links.push(Link { number, length, from, end, is_packed, ..Link::default() });
             uploaded += length;
-            while let Some(step) = next_upkeep(&chain, &log(0, end), terms(number)) {
+            while let Some(step) = next_maintenance(&chain, &log(0, end), opts(number)) {
                 let (range, level, may_pack, is_page) = match step {
-                    Upkeep::Merge { links, level, may_pack } => (links, level, may_pack, false),
-                    Upkeep::Fold(links) => (links, 0, false, true),
+                    Maintenance::Merge { links, level, may_pack } => {
+                        (links, level, may_pack, false)
+                    }
+                    Maintenance::Fold(links) => (links, 0, false, true),
                     other => panic!("{other:?}"),
                 };
                 let old = &chain.links[range.clone()];
@@ -432,14 +438,14 @@ mod tests {
         };
         let step = |links, key_id| {
             let chain = Chain { links, ..Chain::default() };
-            next_upkeep(&chain, &log(0, 2), Terms { key_id, ..terms(9) })
+            next_maintenance(&chain, &log(0, 2), ChainOptions { key_id, ..opts(9) })
         };
 
         assert_eq!(
             step(vec![page(0, Some(7)), page(1, None)], Some(7)),
-            Some(Upkeep::Reencrypt(1))
+            Some(Maintenance::Reencrypt(1))
         );
-        assert_eq!(step(vec![page(0, Some(6))], Some(7)), Some(Upkeep::Reencrypt(0)));
+        assert_eq!(step(vec![page(0, Some(6))], Some(7)), Some(Maintenance::Reencrypt(0)));
         assert_eq!(step(vec![page(0, Some(7))], Some(7)), None);
         assert_eq!(step(vec![page(0, Some(7))], None), None);
     }

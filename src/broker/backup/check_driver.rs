@@ -1,8 +1,8 @@
 //! The check of the bucket for `vltava backup status` and `vltava doctor`. Listing a large bucket
 //! outlasts a request, so the check runs as a task, and the command polls for it by its number.
 //!
-//! One check runs at a time, and serves all who asked before it began. So no command gets a result
-//! that is older than its request, and any number of them queue at most one more check.
+//! One check runs at a time, and serves all requests made before it began. So no command gets a
+//! result that is older than its request, and any number of them queue at most one more check.
 
 use super::Service;
 
@@ -34,7 +34,7 @@ impl Checks {
 }
 
 impl Service {
-    /// Asks for a new check, or again for the one that is `polled`. Returns its number.
+    /// Requests a new check, or the one that is `polled`. Returns its number.
     pub(crate) fn request_check(&self, polled: Option<u64>) -> u64 {
         let mut number = 0;
         self.checks.send_modify(|checks| number = checks.request(polled));

@@ -32,7 +32,7 @@ pub(super) struct Reports {
 
 /// Why a cut is not exact.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub(super) enum Doubt {
+pub(super) enum Inexactness {
     #[error("broker {0} took no part: {1}")]
     Absent(NodeId, String),
     #[error("broker {0} failed during the round: {1}")]
@@ -51,7 +51,7 @@ pub(super) enum Doubt {
     Unsettled(Arc<str>),
 }
 
-impl Doubt {
+impl Inexactness {
     const fn may_pass(&self) -> bool {
         matches!(self, Self::Lost(..) | Self::Commits(_) | Self::Unsettled(_))
     }
@@ -82,7 +82,7 @@ pub(super) struct Cut {
     pub(super) unread_shards: BTreeSet<(bool, PartitionId)>,
     /// Whether transactions and group offsets agree with the ends that were read.
     pub(super) is_consistent: bool,
-    pub(super) doubts: BTreeSet<Doubt>,
+    pub(super) doubts: BTreeSet<Inexactness>,
     /// Of each broker that took part.
     pub(super) retention: Vec<Vec<Config>>,
 }
@@ -108,7 +108,7 @@ impl Cut {
             groups: Vec::new(),
             unread_shards: BTreeSet::new(),
             is_consistent: is_confirmed,
-            doubts: confirmed.err().map(Doubt::Unconfirmed).into_iter().collect(),
+            doubts: confirmed.err().map(Inexactness::Unconfirmed).into_iter().collect(),
             retention: reports.prepared.values().map(|p| p.retention.clone()).collect(),
         };
         cut.judge_commits(reports);
@@ -176,15 +176,15 @@ impl Cut {
             }
             self.is_consistent = false;
             self.doubts.insert(match stuck {
-                Some((stuck, _)) => Doubt::StuckCommit(*stuck),
-                None => Doubt::Commits(*broker),
+                Some((stuck, _)) => Inexactness::StuckCommit(*stuck),
+                None => Inexactness::Commits(*broker),
             });
         }
     }
 
     /// Whether another attempt may give a better cut.
     pub(super) fn may_improve(&self) -> bool {
-        self.doubts.iter().any(Doubt::may_pass)
+        self.doubts.iter().any(Inexactness::may_pass)
     }
 
     /// The partitions in the `report` of `broker` that it is not to upload.
@@ -198,15 +198,15 @@ impl Cut {
 }
 
 /// Why a partition of `topic` with this `leader` is not in the cut.
-fn doubt_of(topic: &Topic, leader: Option<NodeId>, reports: &Reports) -> Doubt {
-    let Some(leader) = leader else { return Doubt::Offline(Arc::clone(&topic.name)) };
+fn doubt_of(topic: &Topic, leader: Option<NodeId>, reports: &Reports) -> Inexactness {
+    let Some(leader) = leader else { return Inexactness::Offline(Arc::clone(&topic.name)) };
     if let Some(why) = reports.unprepared.get(&leader) {
-        Doubt::Absent(leader, why.clone())
+        Inexactness::Absent(leader, why.clone())
     } else if let Some(why) = reports.lost.get(&leader) {
-        Doubt::Lost(leader, why.clone())
+        Inexactness::Lost(leader, why.clone())
     } else if reports.released.contains_key(&leader) {
-        Doubt::Unsettled(Arc::clone(&topic.name))
+        Inexactness::Unsettled(Arc::clone(&topic.name))
     } else {
-        Doubt::Absent(leader, "it has only just started, or has no bucket".to_owned())
+        Inexactness::Absent(leader, "it has only just started, or has no bucket".to_owned())
     }
 }

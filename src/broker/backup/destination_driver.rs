@@ -113,8 +113,8 @@ impl Service {
         };
         let lagging: Vec<_> = image.brokers().alive().map(|b| b.id).filter(lags).collect();
 
-        let ask = |broker| self.call(broker, 0, Step::DescribeDestination(Empty {}));
-        let responses = join_all(lagging.into_iter().map(ask)).await;
+        let send = |broker| self.call(broker, 0, Step::DescribeDestination(Empty {}));
+        let responses = join_all(lagging.into_iter().map(send)).await;
         responses.iter().any(|r| matches!(r, Ok(Kind::Destination(found)) if found.is_paused))
     }
 

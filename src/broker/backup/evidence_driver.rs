@@ -19,7 +19,7 @@ use crate::{
     net::bucket::StoreError,
     pb::backup::Partition,
     record::batch::{BATCH_BODY_AT, BatchHeader},
-    tier::{backup_driver::ReadError, hold::Kept, list::Summarized as _, names::Folder},
+    tier::{backup_driver::ReadError, hold::Kept, list::Summarized as _, names::PartitionPrefix},
 };
 
 /// Partitions that are looked at together.
@@ -88,8 +88,8 @@ impl Bucket<'_> {
         }
 
         let first = if let Some(head) = entry.head.as_ref().filter(|head| head.has_segments()) {
-            let folder = Folder::of(point::key_of(entry), head);
-            let segments = self.0.segments_of(&folder, head, entry.start).await?;
+            let prefix = PartitionPrefix::of(point::key_of(entry), head);
+            let segments = self.0.segments_of(&prefix, head, entry.start).await?;
             segments.first().map(|segment| (segment.base, segment.sum().end))
         } else if let Some(link) = entry.chain.as_ref().and_then(|chain| chain.links.first()) {
             let Some(piece) = self.pieces_of(*link).await?.into_iter().next() else {

@@ -9,7 +9,7 @@
 //! that deletes nothing more acknowledges it. A gap between points is only a note, as the points
 //! around it are intact, and only their deletion would close it.
 //!
-//! If all points go while no broker runs, only a marker outside their folder shows that there were
+//! If all points go while no broker runs, only a marker outside their prefix shows that there were
 //! any. No deletion depends on it either. The metadata cannot show it, as points are active before
 //! the first is written. A local file would miss an expiry while its broker is down.
 

@@ -18,7 +18,7 @@ use crate::{
     tier::{
         Tier,
         list::{Summarized as _, is_skipped},
-        names::{Folder, LOG},
+        names::{LOG, PartitionPrefix},
     },
 };
 
@@ -126,10 +126,10 @@ impl Bucket<'_> {
     pub async fn record_objects(self, entry: &Partition) -> Result<Vec<String>, StoreError> {
         let mut all = Vec::new();
         if let Some(head) = &entry.head {
-            let folder = Folder::of(point::key_of(entry), head);
-            let segments = self.0.segments_of(&folder, head, entry.start).await?;
+            let prefix = PartitionPrefix::of(point::key_of(entry), head);
+            let segments = self.0.segments_of(&prefix, head, entry.start).await?;
             let stored = segments.iter().filter(|segment| !is_skipped(segment));
-            all.extend(stored.map(|segment| folder.object(segment, LOG)));
+            all.extend(stored.map(|segment| prefix.object(segment, LOG)));
         }
 
         if let Some(chain) = &entry.chain {
@@ -243,15 +243,15 @@ impl Loader<'_> {
         let Some(head) = self.entry.head.as_ref().filter(|head| from < head.end()) else {
             return Ok(());
         };
-        let folder = Folder::of(point::key_of(self.entry), head);
+        let prefix = PartitionPrefix::of(point::key_of(self.entry), head);
 
-        for segment in self.tier.segments_of(&folder, head, from).await? {
+        for segment in self.tier.segments_of(&prefix, head, from).await? {
             let end = segment.sum().end.min(head.end());
             if is_skipped(&segment) {
                 sink.take(Bytes::new(), self.entry.start..end).await.map_err(LoadError::Failed)?;
                 continue;
             }
-            match self.load_segment(&folder, &segment, end, sink, loaded).await {
+            match self.load_segment(&prefix, &segment, end, sink, loaded).await {
                 Ok(()) => loaded.parts += 1,
                 Err(error) => self.skip(error, end, sink, loaded).await?,
             }
@@ -261,18 +261,18 @@ impl Loader<'_> {
 
     async fn load_segment(
         self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
         end: Offset,
         sink: &mut dyn Sink,
         loaded: &mut Loaded,
     ) -> Result<(), LoadError> {
-        let index = self.tier.load_index(folder, segment).await?;
-        let name = folder.object(segment, LOG);
+        let index = self.tier.load_index(prefix, segment).await?;
+        let name = prefix.object(segment, LOG);
         let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= self.from);
 
         for number in first.saturating_sub(1)..index.layout.chunks.len() {
-            let chunk = self.tier.load_chunk(folder, segment, &index, number).await?;
+            let chunk = self.tier.load_chunk(prefix, segment, &index, number).await?;
             // A segment of Apache Kafka may repeat batches of the one before it.
             let chunk = reaching(chunk, loaded.next.unwrap_or(0));
             if !chunk.is_empty() {

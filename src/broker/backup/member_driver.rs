@@ -1,4 +1,4 @@
-//! Every broker's side of a round: the steps that `round` asks for, and what it notes between them.
+//! Every broker's side of a round: the steps that `round` requests, and what it notes between them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -49,13 +49,13 @@ const PIN_GRACE_MS: i64 = 60_000;
 /// One round, as this broker takes part in it.
 pub(super) struct Session {
     pub(super) round: u64,
-    /// When the round first asked. Its cut is later.
+    /// When the round's first request came. Its cut is later.
     pub(super) began: Mono,
     /// `None` once the round has ended.
-    heard: Option<Mono>,
+    last_contact: Option<Mono>,
     number: u64,
-    /// When a round for this number first asked.
-    first_asked: Mono,
+    /// When the first request for this number came.
+    first_requested: Mono,
     parent: Option<Arc<Point>>,
     attempt: Attempt,
     upload: Option<Running>,
@@ -87,7 +87,7 @@ impl Drop for Running {
 
 impl Session {
     pub(super) fn is_live(&self, now: Mono) -> bool {
-        self.heard.is_some_and(|heard| now < heard.after_ms(SESSION_MS))
+        self.last_contact.is_some_and(|last_contact| now < last_contact.after_ms(SESSION_MS))
     }
 }
 
@@ -109,7 +109,7 @@ fn raise_end(table: &ReplicaTable, key: Key, log: &mut Noted) -> bool {
 const DONE: Kind = Kind::Done(Empty {});
 
 impl Service {
-    /// Carries out one step for the broker that asks.
+    /// Carries out one step for the requesting broker.
     ///
     /// # Errors
     /// Why it has not.
@@ -142,9 +142,9 @@ impl Service {
 
     fn in_session<T>(&self, round: u64, job: impl FnOnce(&mut Session) -> T) -> Result<T, String> {
         let mut session = self.session.lock();
-        let session = session.as_mut().filter(|s| s.round == round && s.heard.is_some());
+        let session = session.as_mut().filter(|s| s.round == round && s.last_contact.is_some());
         let session = session.ok_or("it has restarted, or has joined another round")?;
-        session.heard = Some(self.now().mono);
+        session.last_contact = Some(self.now().mono);
         Ok(job(session))
     }
 
@@ -195,28 +195,28 @@ impl Service {
         let parent = self.get_ready(&prepare).await?;
 
         let now = self.now().mono;
-        let first_asked = {
+        let first_requested = {
             let mut session = self.session.lock();
             if is_busy(&session) {
                 return Ok(refused(Outcome::Busy));
             }
             let last = session.take().filter(|last| last.number == prepare.number);
-            let first_asked = last.as_ref().map_or(now, |last| last.first_asked);
+            let first_requested = last.as_ref().map_or(now, |last| last.first_requested);
             *session = Some(Session {
                 round,
                 began: last.filter(|last| last.round == round).map_or(now, |last| last.began),
-                heard: Some(now),
+                last_contact: Some(now),
                 number: prepare.number,
-                first_asked,
+                first_requested,
                 parent: parent.clone(),
                 attempt: Attempt::default(),
                 upload: None,
             });
-            first_asked
+            first_requested
         };
         self.note_invited(now.after_ms(prepare.interval_ms.saturating_mul(10)));
 
-        let pinned_until = first_asked.after_ms(prepare.interval_ms).after_ms(PIN_GRACE_MS);
+        let pinned_until = first_requested.after_ms(prepare.interval_ms).after_ms(PIN_GRACE_MS);
         let starts = self.note_starts(parent, pinned_until).await;
         self.in_session(round, |session| session.attempt.starts = starts)?;
 
@@ -429,12 +429,12 @@ impl Service {
             self.unpin_saved(noted).await;
         }
         _ = self.in_session(round, |session| {
-            session.heard = None;
+            session.last_contact = None;
             session.upload = None;
             session.attempt = Attempt::default();
             session.parent = None;
         });
-        self.chores.notify_one();
+        self.housekeeping.notify_one();
         learned.map_err(|e| e.to_string())
     }
 }

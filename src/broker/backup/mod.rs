@@ -69,15 +69,13 @@ mod writer_driver;
 
 use futures::future::BoxFuture;
 
-pub(crate) use self::stop_driver::StopTerms;
+pub(crate) use self::stop_driver::StopOptions;
 pub use self::{
     chain::Limits,
     evidence_driver::Discard,
-    load_driver::{LoadError, Loaded, Loader, Sink},
+    load_driver::{LoadError, Loader, Sink},
     service_driver::Service,
-    status::Gauges,
-    store_driver::{Bucket, Newest},
-    sweep_driver::Defects,
+    store_driver::Bucket,
 };
 use crate::{
     base::{LeaderEpoch, Mono, NodeId, PartitionId},

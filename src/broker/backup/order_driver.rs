@@ -13,7 +13,7 @@ use super::{
     status::{fork_notes, last_copies_note},
     sweep::{Keep, Swept},
     sweep_driver::named_sizes,
-    writer_driver::{Occasion, Written},
+    writer_driver::{Trigger, Written},
 };
 use crate::{
     base::civil::rfc3339,
@@ -43,8 +43,8 @@ impl Service {
     /// Carries out `order`, or begins to.
     ///
     /// # Errors
-    /// What the operator is told.
-    pub async fn obey(self: &Arc<Self>, order: Order) -> Result<Report, String> {
+    /// The message for the operator.
+    pub(crate) async fn obey(self: &Arc<Self>, order: Order) -> Result<Report, String> {
         let ticket = match order.kind.ok_or("the order is unknown to this version")? {
             Kind::Change(change) => {
                 // The others are the brokers' own.
@@ -125,10 +125,10 @@ impl Service {
             }
         }
 
-        let mut occasion = if order.rewrites { Occasion::Rewrite(None) } else { Occasion::Asked };
+        let mut trigger = if order.rewrites { Trigger::Rewrite(None) } else { Trigger::Manual };
         let mut behind_before = usize::MAX;
         let (point, overdue) = loop {
-            let written = self.write_now(occasion, WRITE_TIMEOUT).await.map_err(text)?;
+            let written = self.write_now(trigger, WRITE_TIMEOUT).await.map_err(text)?;
             let Written { point, uploaded_bytes } = written.ok_or("no point was written")?;
             let overdue = if order.rewrites { point.overdue() } else { 0 };
             let behind = overdue + point.header.behind as usize;
@@ -140,7 +140,7 @@ impl Service {
             }
             behind_before = behind;
             if order.rewrites {
-                occasion = Occasion::Rewrite(Some(point.body.erase_before_ms));
+                trigger = Trigger::Rewrite(Some(point.body.erase_before_ms));
             }
         };
 
@@ -229,7 +229,8 @@ impl Service {
                     super::status::flaws(&kept).join("; ")
                 ));
             }
-            // The earlier points may have the only intact copy of a piece, which a listing cannot tell.
+            // The earlier points may have the only intact copy of a piece, which a listing cannot
+            // show.
             let reads = order.executes;
             let defects = bucket.audit(&kept.body.partitions, reads).await.map_err(text)?;
             let of_tier = bucket.tier_defects(&kept, false).await.map_err(text)?;
@@ -307,7 +308,7 @@ impl Service {
         }
 
         // So that no broker waits for those points, or advises them. The next regular one does too.
-        if self.write_now(Occasion::Asked, POLL_WAIT).await.is_err() {
+        if self.write_now(Trigger::Manual, POLL_WAIT).await.is_err() {
             self.announce(&schedule::members(&image), 0, 0).await;
         }
 

@@ -49,7 +49,7 @@ pub const fn is_exact(header: &Header) -> bool {
 
 /// The first offset that the chain of `entry` has to provide.
 #[must_use]
-pub fn floor(entry: &Partition) -> Offset {
+pub(crate) fn floor(entry: &Partition) -> Offset {
     entry.head.as_ref().map_or(entry.start, |head| head.end().max(entry.start))
 }
 
@@ -101,7 +101,7 @@ impl Point {
 
     /// How much older than its cut its oldest part can be.
     #[must_use]
-    pub fn behind_ms(&self) -> u64 {
+    pub(crate) fn behind_ms(&self) -> u64 {
         let partitions = self.body.partitions.iter().map(|entry| entry.behind_ms);
         let all = partitions.filter(|_| !mutant(Mutant::AgeIgnoresBehind));
         all.fold(self.body.groups_behind_ms, u64::max)

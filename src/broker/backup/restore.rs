@@ -1,6 +1,6 @@
 //! A restore as a state machine. Its state is the `Restore` record in the metadata, whose stages the
 //! controller orders (`controller/topics/restore`). So it has no memory of its own: any broker can
-//! tell the next step from its image, and a step that is repeated changes nothing.
+//! derive the next step from its image, and a step that is repeated changes nothing.
 //!
 //! Topics are created with a *load* for each partition, which keeps it closed. Group offsets are
 //! committed before any load begins, so no consumer meets records without them. Clients cannot write to a

@@ -43,9 +43,9 @@ use crate::{
     replica::partition::Partition,
     tier::{
         NotOwner,
-        names::{Folder, sequence_of},
+        names::{PartitionPrefix, sequence_of},
         owner_driver::Owner,
-        ownership::{Standing, Token},
+        ownership::{Ownership, Token},
     },
 };
 
@@ -64,7 +64,7 @@ pub(super) struct Restoring {
     id: u64,
     /// The groups whose offsets this broker has committed.
     groups: BTreeSet<u32>,
-    /// Those that any has, as far as this one was told.
+    /// Those that any has, as far as reported to this one.
     reported: BTreeSet<u32>,
     pub(super) problem: Option<String>,
     pub(super) load_errors: BTreeMap<Key, LoadError>,
@@ -180,7 +180,7 @@ impl Service {
     async fn still_owns(&self) -> Result<bool, String> {
         let image = self.host.image();
         let token = Token::parse(image.tiers().owner().map_or("", |token| token));
-        if self.tier.standing_of(token).await.map_err(text)? == Standing::Foreign {
+        if self.tier.ownership_of(token).await.map_err(text)? == Ownership::Foreign {
             return Ok(false);
         }
         match self.tier.check_owner(image.tiers()).await {
@@ -205,8 +205,8 @@ impl Service {
             return Ok(());
         }
         let brokers = schedule::members(&self.host.image());
-        let ask = |broker| self.call(broker, 0, request::Step::RestoreOffsets(restore.id));
-        let replies = join_all(brokers.iter().copied().map(ask)).await;
+        let send = |broker| self.call(broker, 0, request::Step::RestoreOffsets(restore.id));
+        let replies = join_all(brokers.iter().copied().map(send)).await;
 
         let mut problem = "their coordinators are not loaded yet".to_owned();
         for (broker, reply) in brokers.iter().zip(replies) {
@@ -225,7 +225,7 @@ impl Service {
 
         // A share group's state may have reached another broker after that one's sync.
         if groups.iter().any(|group| group.is_share) {
-            let replies = join_all(brokers.iter().copied().map(ask)).await;
+            let replies = join_all(brokers.iter().copied().map(send)).await;
             for (broker, reply) in brokers.iter().zip(replies) {
                 reply
                     .map_err(|why| format!("broker {broker} has not synced its offsets: {why}"))?;
@@ -268,8 +268,8 @@ impl Service {
         let mut sequences = BTreeMap::new();
         if restore::is_topic_tiered(topic) && !restore::is_copy(selection) {
             for index in 0..topic.partitions {
-                let folder = Folder { topic: String::new(), key: (id, index) };
-                let lists = self.tier.lists_of(&folder).await.map_err(text)?;
+                let prefix = PartitionPrefix { topic: String::new(), key: (id, index) };
+                let lists = self.tier.lists_of(&prefix).await.map_err(text)?;
                 sequences
                     .extend(lists.iter().filter_map(|n| sequence_of(n)).max().map(|n| (index, n)));
             }
@@ -418,7 +418,7 @@ impl Service {
             table.settle(key);
             opened
                 .map_err(text)?
-                .map_err(|refusal| refusal.message.unwrap_or_else(|| text(refusal.code)))
+                .map_err(|rejection| rejection.message.unwrap_or_else(|| text(rejection.code)))
         };
         self.tier.offload(open).await.map_err(LoadError::Failed)
     }
@@ -433,7 +433,7 @@ impl Service {
         tokio::join!(Box::pin(self.end_loads()), Box::pin(self.measure_restores()));
     }
 
-    /// Tells the controller of the loads that are committed.
+    /// Notifies the controller of the loads that are committed.
     async fn end_loads(self: &Arc<Self>) {
         loop {
             sleep(LOOK_EVERY).await;

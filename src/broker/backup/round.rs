@@ -90,7 +90,7 @@ enum Phase {
 
 /// What a round is started with.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct RoundOptions {
     pub(super) brokers: Vec<NodeId>,
     /// The metadata that `prepare` makes every broker reach.
     pub(super) image: Arc<Image>,
@@ -100,25 +100,25 @@ pub(super) struct Terms {
 
 #[derive(Debug)]
 pub(super) struct Round {
-    terms: Terms,
+    opts: RoundOptions,
     phase: Phase,
     attempt: u32,
     /// The brokers whose reply to this phase's step is outstanding.
     waiting: BTreeSet<NodeId>,
     /// Of this attempt.
     reports: Reports,
-    refusal: Option<RoundError>,
+    rejection: Option<RoundError>,
 }
 
 impl Round {
-    pub(super) fn start(terms: Terms, out: &mut Vec<Effect>) -> Self {
+    pub(super) fn start(opts: RoundOptions, out: &mut Vec<Effect>) -> Self {
         let mut round = Self {
-            terms,
+            opts,
             phase: Phase::Preparing,
             attempt: 0,
             waiting: BTreeSet::new(),
             reports: Reports::default(),
-            refusal: None,
+            rejection: None,
         };
         round.prepare(out);
         round
@@ -163,9 +163,9 @@ impl Round {
         let unprepared = std::mem::take(&mut self.reports.unprepared);
         self.reports = Reports { unprepared, ..Reports::default() };
 
-        let is_asked = |id: &NodeId| !self.reports.unprepared.contains_key(id);
-        let brokers = self.terms.brokers.iter().copied().filter(is_asked).collect();
-        self.call_all(brokers, Phase::Preparing, &Step::Prepare(self.terms.prepare.clone()), out);
+        let is_requested = |id: &NodeId| !self.reports.unprepared.contains_key(id);
+        let brokers = self.opts.brokers.iter().copied().filter(is_requested).collect();
+        self.call_all(brokers, Phase::Preparing, &Step::Prepare(self.opts.prepare.clone()), out);
     }
 
     fn call_all(&mut self, to: BTreeSet<NodeId>, phase: Phase, step: &Step, out: &mut Vec<Effect>) {
@@ -190,10 +190,10 @@ impl Round {
         match (&self.phase, reply) {
             (Phase::Preparing, Ok(Kind::Prepared(prepared))) => match prepared.outcome() {
                 Outcome::Ready => _ = reports.prepared.insert(broker, prepared),
-                Outcome::Busy => self.refusal = Some(RoundError::Busy(broker)),
+                Outcome::Busy => self.rejection = Some(RoundError::Busy(broker)),
                 // This broker may be the one with the wrong key, and would restart every chain.
-                Outcome::OtherKey if self.terms.prepare.parent.is_none() => {
-                    self.refusal = Some(RoundError::OtherKey(broker));
+                Outcome::OtherKey if self.opts.prepare.parent.is_none() => {
+                    self.rejection = Some(RoundError::OtherKey(broker));
                 }
                 Outcome::OtherKey => {
                     let why = "it has another vltava.remote.storage.encryption.key";
@@ -211,8 +211,8 @@ impl Round {
 
     /// All brokers have replied to the step of this phase.
     fn advance(&mut self, out: &mut Vec<Effect>) {
-        if let Some(refusal) = self.refusal.take() {
-            return self.end(Err(refusal), out);
+        if let Some(rejection) = self.rejection.take() {
+            return self.end(Err(rejection), out);
         }
         let Reports { prepared, lost, .. } = &self.reports;
         let members = prepared.keys().copied().filter(|id| !lost.contains_key(id)).collect();
@@ -247,7 +247,7 @@ impl Round {
         now: Mono,
         out: &mut Vec<Effect>,
     ) {
-        let cut = Cut::judge(&self.terms.image, image, confirmed, &mut self.reports);
+        let cut = Cut::judge(&self.opts.image, image, confirmed, &mut self.reports);
         if cut.may_improve() && self.attempt < ATTEMPTS_MAX {
             self.phase = Phase::Resting { until: now.after_ms(RETRY_MS * i64::from(self.attempt)) };
             return;
@@ -256,7 +256,7 @@ impl Round {
         let released = std::mem::take(&mut self.reports.released);
         for (broker, report) in &released {
             let upload =
-                Upload { skipped: cut.skipped(*broker, report), ..self.terms.upload.clone() };
+                Upload { skipped: cut.skipped(*broker, report), ..self.opts.upload.clone() };
             out.push(Effect::Call(*broker, Step::Upload(upload)));
         }
         self.waiting = released.into_keys().collect();
@@ -266,7 +266,7 @@ impl Round {
             let why = self.reports.lost.values().next().cloned().unwrap_or_default();
             return self.end(Err(RoundError::Alone(why)), out);
         }
-        let until = now.after_ms(self.terms.upload.window_ms).after_ms(GRACE_MS);
+        let until = now.after_ms(self.opts.upload.window_ms).after_ms(GRACE_MS);
         self.phase = Phase::Uploading { collected, until, failures: BTreeMap::new() };
     }
 

@@ -28,7 +28,7 @@ pub(super) fn rank(image: &Image, first: Option<NodeId>, me: NodeId) -> Option<u
 
 /// What a broker knows when it decides.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Turn {
+pub(super) struct WriterSchedule {
     pub(super) rank: usize,
     pub(super) interval_ms: i64,
     /// When it learned of the newest point, or that there is none.
@@ -39,7 +39,7 @@ pub(super) struct Turn {
     pub(super) failed_at: Option<Mono>,
 }
 
-impl Turn {
+impl WriterSchedule {
     /// When it begins a round, unless another broker has by then.
     pub(super) fn due(&self) -> Mono {
         let step_ms = (self.interval_ms / 8).clamp(RANK_DELAY_MS_MIN, RANK_DELAY_MS_MAX);

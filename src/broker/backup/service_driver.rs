@@ -21,9 +21,9 @@ use super::{
     progress::Progress,
     restore_driver::Restoring,
     round::RoundError,
-    schedule::{self, Turn},
-    sweep_driver::Chores,
-    writer_driver::{Occasion, WriteError, Written, millis},
+    schedule::{self, WriterSchedule},
+    sweep_driver::Housekeeping,
+    writer_driver::{Trigger, WriteError, Written, millis},
 };
 use crate::{
     base::{Mono, NodeId, Now, Uuid, blocking::Mutex},
@@ -41,8 +41,8 @@ use crate::{
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// After a failure to read the bucket, or to start with points.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-const CHORES_EVERY: Duration = Duration::from_secs(3600);
-const CHORES_RETRY: Duration = Duration::from_secs(30);
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(3600);
+const HOUSEKEEPING_RETRY: Duration = Duration::from_secs(30);
 
 /// What a broker knows of the bucket's points.
 #[derive(Debug, Clone)]
@@ -83,11 +83,11 @@ pub(super) struct Memory {
     pub(super) known: Option<Known>,
     /// Since when this broker has expected points.
     pub(super) on_since: Option<Mono>,
-    /// A writer has asked lately, so points go on even if this broker's file lacks the age.
+    /// A writer sent a request lately, so points go on even if this broker's file lacks the age.
     invited_until: Mono,
     /// Why this broker's last attempt to write a point has failed.
     pub(super) failure: Option<String>,
-    pub(super) chores_failure: Option<String>,
+    pub(super) housekeeping_failure: Option<String>,
     /// When this broker has last written the marker that the bucket has points.
     pub(super) marked_at: Option<Mono>,
     /// The partitions whose chains the next round is to replace.
@@ -108,7 +108,7 @@ pub struct Service {
     pub(super) host: Box<dyn Host>,
     pub(super) tier: Arc<Tier>,
     pub(super) table: Arc<ReplicaTable>,
-    /// Random: tells this process's leaderships from those of another with the same epochs.
+    /// Random: distinguishes this process's leaderships from those of another with the same epochs.
     pub(super) process: u64,
     pub(super) memory: Mutex<Memory>,
     /// Taken before `progress` and `tasks`.
@@ -116,11 +116,11 @@ pub struct Service {
     pub(super) progress: Mutex<Progress>,
     /// Held while this broker is the writer of a round.
     pub(super) writing: tokio::sync::Mutex<()>,
-    /// Held while the replicas are told of a point, so that they hear of points in order.
+    /// Held while the replicas are notified of a point, so that they see points in order.
     learning: tokio::sync::Mutex<()>,
     /// The points that a restore reads.
     pub(super) sources: tokio::sync::Mutex<Vec<Arc<Point>>>,
-    pub(super) chores: Notify,
+    pub(super) housekeeping: Notify,
     pub(super) checks: watch::Sender<Checks>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -162,7 +162,7 @@ impl Service {
             writing: tokio::sync::Mutex::default(),
             learning: tokio::sync::Mutex::default(),
             sources: tokio::sync::Mutex::default(),
-            chores: Notify::new(),
+            housekeeping: Notify::new(),
             checks: watch::Sender::new(Checks::default()),
             tasks: Mutex::default(),
         });
@@ -190,14 +190,14 @@ impl Service {
             }
         };
         let writes = Box::pin(self.run_writes());
-        let chores = Box::pin(self.run_chores());
+        let housekeeping = Box::pin(self.run_housekeeping());
         let restores = Box::pin(self.run_restores());
         let (loads, stand_ins) = (Box::pin(self.run_loads()), Box::pin(self.run_stand_ins()));
         let checks = Box::pin(self.run_checks());
         tokio::join!(
             follow,
             writes,
-            chores,
+            housekeeping,
             restores,
             loads,
             self.report_loads(),
@@ -312,7 +312,7 @@ impl Service {
         let Known { at, age_then_ms, .. } = known;
         let timeline = Backups::of(self.host.image().tiers()).state().map(|state| state.timeline);
         let point = known.point.clone().filter(|point| Some(point.body.timeline) == timeline);
-        let tell = move || {
+        let notify = move || {
             table.each_partition(|key, partition| {
                 let entry = point.as_ref().and_then(|point| point.partition(key));
                 let saved = Saved {
@@ -323,9 +323,9 @@ impl Service {
                 partition.note_point(entry.map_or(0, chain::cleanable_below), saved);
             });
         };
-        self.tier.offload(tell).await;
+        self.tier.offload(notify).await;
         self.memory.lock().known = Some(known);
-        self.chores.notify_one();
+        self.housekeeping.notify_one();
     }
 
     /// Whether the bucket still has `point` and its oldest, and none after it.
@@ -419,7 +419,7 @@ impl Service {
             _ => i64::MAX,
         };
         let interval_ms = self.host.settings().interval_ms();
-        Turn { rank, interval_ms, learned_at: known.at, age_ms, failed_at }.due()
+        WriterSchedule { rank, interval_ms, learned_at: known.at, age_ms, failed_at }.due()
     }
 
     fn note_failure(&self, failure: Option<String>) {
@@ -444,8 +444,8 @@ impl Service {
         }
     }
 
-    /// Writes a point if it is this broker's turn. Returns when it has last failed.
-    async fn take_turn(self: &Arc<Self>, failed_at: Option<Mono>) -> Option<Mono> {
+    /// Writes a point if this broker is scheduled to. Returns when it has last failed.
+    async fn write_if_due(self: &Arc<Self>, failed_at: Option<Mono>) -> Option<Mono> {
         let is_due = |known: Option<&Known>| {
             let now = self.now().mono;
             let is_busy = self.session.lock().as_ref().is_some_and(|session| session.is_live(now));
@@ -461,7 +461,7 @@ impl Service {
         let _writing = self.writing.lock().await;
         let written = match self.refresh().await {
             Ok(known) if !is_due(Some(&known)) => return failed_at,
-            Ok(known) => self.write(&known, Occasion::Due).await,
+            Ok(known) => self.write(&known, Trigger::Due).await,
             Err(error) => Err(error.into()),
         };
         match written {
@@ -485,42 +485,42 @@ impl Service {
             sleep(LOOK_EVERY).await;
             let image = self.host.image();
             match self.check_enabled(&image) {
-                Ok(()) => failed_at = self.take_turn(failed_at).await,
+                Ok(()) => failed_at = self.write_if_due(failed_at).await,
                 Err(WriteError::NotEnabled) => self.start_points(&image).await,
                 Err(_) => sleep(LOOK_EVERY).await,
             }
         }
     }
 
-    /// Writes a point out of turn, and waits for the rounds of others until `limit` has passed.
+    /// Writes a point off schedule, and waits for the rounds of others until `limit` has passed.
     pub(super) async fn write_now(
         self: &Arc<Self>,
-        occasion: Occasion,
+        trigger: Trigger,
         limit: Duration,
     ) -> Result<Option<Written>, WriteError> {
-        let asked = self.now().mono;
+        let requested_at = self.now().mono;
         let _writing = self.writing.lock().await;
         loop {
             let known = self.refresh().await?;
-            // All brokers of a cluster that stops ask at once, and one round serves them.
+            // All brokers of a cluster that stops request one at once, and one round serves them.
             let session = self.session.lock().as_ref().map(|s| (s.round, s.began));
             let is_served = known.parent().zip(session).is_some_and(|(point, (round, began))| {
-                point.header.round == round && asked <= began
+                point.header.round == round && requested_at <= began
             });
-            if occasion == Occasion::Shutdown && is_served {
+            if trigger == Trigger::Shutdown && is_served {
                 return Ok(None);
             }
 
-            let error = match self.write(&known, occasion).await {
+            let error = match self.write(&known, trigger).await {
                 Ok(written) => return Ok(written),
                 Err(error) => error,
             };
             let may_pass = match &error {
                 WriteError::Round(RoundError::Busy(_)) | WriteError::Overtaken(_) => true,
-                WriteError::NotOwner(NotOwner::Waiting) => occasion != Occasion::Shutdown,
+                WriteError::NotOwner(NotOwner::Waiting) => trigger != Trigger::Shutdown,
                 _ => false,
             };
-            if !may_pass || asked.after(limit) <= self.now().mono {
+            if !may_pass || requested_at.after(limit) <= self.now().mono {
                 return Err(error);
             }
             // Random, so that two who collide do not do so again.
@@ -528,7 +528,7 @@ impl Service {
         }
     }
 
-    async fn do_chores(&self, chores: &mut Chores) -> Result<(), TierError> {
+    async fn do_housekeeping(&self, housekeeping: &mut Housekeeping) -> Result<(), TierError> {
         let image = self.host.image();
         let backups = Backups::of(image.tiers());
         if backups.state().is_none() || backups.is_incomplete() || self.tier.is_read_only() {
@@ -539,28 +539,30 @@ impl Service {
             self.refresh().await.map_err(|e| e.to_string())?;
         }
 
-        let kept = self.update_kept(chores).await.map_err(TierError::from);
+        let kept = self.update_kept(housekeeping).await.map_err(TierError::from);
         let is_own = |point: &Arc<Point>| {
             let round = self.session.lock().as_ref().map(|session| session.round);
             (point.header.writer, Some(point.header.round)) == (self.table.node_id.0, round)
         };
         match self.newest().filter(is_own).filter(|_| is_on) {
-            Some(point) => self.writers_chores(&point, chores).await.and(kept),
+            Some(point) => self.writer_housekeeping(&point, housekeeping).await.and(kept),
             None => kept,
         }
     }
 
-    async fn run_chores(&self) {
-        let mut chores = Chores::default();
+    async fn run_housekeeping(&self) {
+        let mut housekeeping = Housekeeping::default();
         loop {
-            let failure = self.do_chores(&mut chores).await.err().filter(|e| !e.is_waiting());
+            let failure =
+                self.do_housekeeping(&mut housekeeping).await.err().filter(|e| !e.is_waiting());
             let failure = failure.map(|e| e.to_string());
-            let pause = if failure.is_some() { CHORES_RETRY } else { CHORES_EVERY };
-            let before = std::mem::replace(&mut self.memory.lock().chores_failure, failure.clone());
+            let pause = if failure.is_some() { HOUSEKEEPING_RETRY } else { HOUSEKEEPING_INTERVAL };
+            let before =
+                std::mem::replace(&mut self.memory.lock().housekeeping_failure, failure.clone());
             if let Some(why) = failure.filter(|_| before.is_none()) {
                 tracing::warn!("Failed to check or expire restore points: {why}");
             }
-            _ = timeout(pause, self.chores.notified()).await;
+            _ = timeout(pause, self.housekeeping.notified()).await;
         }
     }
 }

@@ -237,9 +237,9 @@ impl Service {
     fn describe_points(&self, image: &Image, names_topics: bool, status: &mut Status) {
         let settings = self.host.settings();
         let point = self.newest();
-        let (failure, chores_failure) = {
+        let (failure, housekeeping_failure) = {
             let memory = self.memory.lock();
-            (memory.failure.clone(), memory.chores_failure.clone())
+            (memory.failure.clone(), memory.housekeeping_failure.clone())
         };
 
         let Some(gauges) = self.gauges() else {
@@ -287,7 +287,8 @@ impl Service {
                 .push(format!("no restore point has been exact for {seconds} s: {}", cause()));
         }
         status.problems.extend(
-            chores_failure.map(|why| format!("restore points are not checked or expired: {why}")),
+            housekeeping_failure
+                .map(|why| format!("restore points are not checked or expired: {why}")),
         );
 
         status.notes.push(match &point {

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Service, schedule,
-    writer_driver::{Occasion, WriteError},
+    writer_driver::{Trigger, WriteError},
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -34,7 +34,7 @@ const OWNERSHIP_POLL: Duration = Duration::from_millis(200);
 
 /// How a broker stops.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct StopTerms {
+pub(crate) struct StopOptions {
     /// The stop will not wait for other replicas.
     pub(crate) is_forced: bool,
     /// `vltava.controlled.shutdown.wait.ms`, to which operators fit their grace periods.
@@ -43,7 +43,7 @@ pub(crate) struct StopTerms {
     pub(crate) watch: Duration,
 }
 
-impl StopTerms {
+impl StopOptions {
     /// Whether the ownership can return in time for a broker that has run for `uptime`.
     fn awaits_ownership(self, uptime: Duration) -> bool {
         self.watch.saturating_sub(uptime) < self.wait_max
@@ -52,7 +52,7 @@ impl StopTerms {
 
 impl Service {
     /// Writes a point before this broker stops, as it may be the last that runs.
-    pub(crate) async fn write_last(self: &Arc<Self>, terms: StopTerms) {
+    pub(crate) async fn write_last(self: &Arc<Self>, opts: StopOptions) {
         let image = self.host.image();
         let Some(incarnation) = image.brokers().get(self.table.node_id).map(|me| me.incarnation)
         else {
@@ -66,17 +66,17 @@ impl Service {
         let is_first = !self.memory.lock().stopping.contains(&incarnation);
         let on_since = self.memory.lock().on_since;
         let uptime = on_since.map_or(Duration::ZERO, |since| self.now().mono.since(since));
-        if is_first && terms.awaits_ownership(uptime) {
-            _ = timeout(terms.wait_max, self.await_ownership()).await;
+        if is_first && opts.awaits_ownership(uptime) {
+            _ = timeout(opts.wait_max, self.await_ownership()).await;
         }
 
         let last = async {
             if is_first {
                 self.announce_stop(incarnation).await?;
             }
-            let has_closed = self.note_stopping(incarnation, terms.is_forced).await;
+            let has_closed = self.note_stopping(incarnation, opts.is_forced).await;
             if is_first || has_closed {
-                self.write_now(Occasion::Shutdown, POINT_TIMEOUT).await?;
+                self.write_now(Trigger::Shutdown, POINT_TIMEOUT).await?;
             }
             Ok::<_, WriteError>(())
         };
@@ -182,8 +182,8 @@ mod tests {
     fn a_stop_waits_for_the_ownership_only_if_that_returns_in_time() {
         let waits = |wait_max: u64, uptime: u64| {
             let wait_max = Duration::from_secs(wait_max);
-            let terms = StopTerms { is_forced: false, wait_max, watch: Duration::from_secs(31) };
-            terms.awaits_ownership(Duration::from_secs(uptime))
+            let opts = StopOptions { is_forced: false, wait_max, watch: Duration::from_secs(31) };
+            opts.awaits_ownership(Duration::from_secs(uptime))
         };
         assert!(!waits(15, 1) && !waits(0, 3600));
         assert!(waits(15, 20) && waits(40, 0));

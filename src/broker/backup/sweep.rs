@@ -15,7 +15,7 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) enum Input {
-    /// The names below the folder of [`Effect::List`].
+    /// The names below the prefix of [`Effect::List`].
     Listed(Vec<String>),
     /// The objects that the point of [`Effect::Read`] names, directly or through pages.
     Named(BTreeSet<ObjectId>),
@@ -70,7 +70,7 @@ impl Sweep {
         (Self { keep, state: State::ListingPoints, swept }, Effect::List(POINTS))
     }
 
-    /// Each effect is answered by one input.
+    /// Each effect results in one input.
     pub(super) fn step(&mut self, input: Input) -> Effect {
         let (state, effect) = match (std::mem::replace(&mut self.state, State::Ended), input) {
             (_, Input::Failed(error)) => (State::Ended, Effect::End(Err(error))),

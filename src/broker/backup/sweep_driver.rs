@@ -1,5 +1,5 @@
-//! The chores beside the rounds: sweeps, the search for lost objects, and telling the tier what the
-//! kept points need of it.
+//! Housekeeping beside the rounds: sweeps, the search for lost objects, and notifying the tier of
+//! what the kept points need of it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,8 @@ use crate::{
     net::bucket::StoreError,
     pb::backup::{Link, Partition},
     tier::{
-        TierError, backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted,
+        TierError, backup_driver::ReadError, hold::Kept, names::PartitionPrefix,
+        rebuild_driver::Wanted,
     },
 };
 
@@ -37,14 +38,14 @@ const AUDIT_MS_MAX: i64 = 3_600_000;
 const ARCHIVED_BYTES_MIN: u64 = 128 << 10;
 
 /// The objects of each partition that are missing, truncated, corrupt or archived.
-pub type Defects = BTreeMap<Key, Vec<StoreError>>;
+pub(super) type Defects = BTreeMap<Key, Vec<StoreError>>;
 
 /// The bytes of objects in [`DATA`].
 pub(super) type Sizes = BTreeMap<ObjectId, u64>;
 
-/// What the chores remember.
+/// Housekeeping state.
 #[derive(Debug, Default)]
-pub(super) struct Chores {
+pub(super) struct Housekeeping {
     /// The oldest point of the last sweep that has ended.
     swept: u64,
     audited: Option<Mono>,
@@ -179,7 +180,8 @@ impl Bucket<'_> {
         let Some(head) = entry.head.as_ref().filter(|head| head.has_segments()) else {
             return Ok(Vec::new());
         };
-        let found = self.0.find(&Folder::of(point::key_of(entry), head), Wanted::of(head)).await?;
+        let found =
+            self.0.find(&PartitionPrefix::of(point::key_of(entry), head), Wanted::of(head)).await?;
         let segments = found.list.segments.iter();
         Ok(segments.filter_map(|segment| self.0.defect(&found.inventory, segment)).collect())
     }
@@ -207,7 +209,7 @@ impl Service {
         let (mut sweep, mut effect) = Sweep::start(keep);
         loop {
             let input = match effect {
-                Effect::List(folder) => store.list(folder, &|_| true).await.map(Input::Listed),
+                Effect::List(prefix) => store.list(prefix, &|_| true).await.map(Input::Listed),
                 Effect::Read(number) => Bucket(&self.tier).named_by(number).await.map(Input::Named),
                 Effect::Delete(names) => {
                     self.tier.check_deleter(self.host.image().tiers()).await?;
@@ -249,25 +251,26 @@ impl Service {
     }
 
     /// What the writer of `point` does besides.
-    pub(super) async fn writers_chores(
+    pub(super) async fn writer_housekeeping(
         &self,
         point: &Point,
-        chores: &mut Chores,
+        housekeeping: &mut Housekeeping,
     ) -> Result<(), TierError> {
         let now = self.now().mono;
         let every_ms = self.host.settings().interval_ms().saturating_mul(AUDIT_INTERVALS);
-        let is_due = chores.audited.is_none_or(|at| at.after_ms(every_ms.min(AUDIT_MS_MAX)) <= now);
+        let is_due =
+            housekeeping.audited.is_none_or(|at| at.after_ms(every_ms.min(AUDIT_MS_MAX)) <= now);
         let audited = match is_due {
-            true => self.audit(point, false).await.map(|_| chores.audited = Some(now)),
+            true => self.audit(point, false).await.map(|_| housekeeping.audited = Some(now)),
             false => Ok(()),
         };
 
         // Again with each audit, for the uploads that have landed late.
         let oldest = point.header.oldest;
-        if (oldest > chores.swept || is_due) && !self.host.image().holds_deletion() {
-            chores.swept = 0;
+        if (oldest > housekeeping.swept || is_due) && !self.host.image().holds_deletion() {
+            housekeeping.swept = 0;
             self.sweep(Keep::From(oldest)).await?;
-            chores.swept = oldest;
+            housekeeping.swept = oldest;
         }
         match audited {
             // It has expired meanwhile.
@@ -276,21 +279,24 @@ impl Service {
         }
     }
 
-    /// Tells the tier the heads of the oldest kept point.
-    pub(super) async fn update_kept(&self, chores: &mut Chores) -> Result<(), StoreError> {
+    /// Notifies the tier of the heads of the oldest kept point.
+    pub(super) async fn update_kept(
+        &self,
+        housekeeping: &mut Housekeeping,
+    ) -> Result<(), StoreError> {
         let image = self.host.image();
         if image.tiers().heads().values().all(|head| head.is_backup) {
-            chores.kept = None;
+            housekeeping.kept = None;
             return Ok(());
         }
         let bucket = Bucket(&self.tier);
         let newest = self.newest();
         let stated = newest.as_ref().map_or(0, |point| point.header.oldest);
         let is_valid = |kept: &u64| {
-            let is_told = matches!(*self.tier.kept.lock(), Kept::Since(_));
-            is_told && *kept >= stated && !self.has_foreign_points(*kept)
+            let is_known = matches!(*self.tier.kept.lock(), Kept::Since(_));
+            is_known && *kept >= stated && !self.has_foreign_points(*kept)
         };
-        if let Some(kept) = chores.kept.filter(is_valid) {
+        if let Some(kept) = housekeeping.kept.filter(is_valid) {
             match bucket.hashed_header(kept).await {
                 // An operator has expired it.
                 Err(ReadError::Store(StoreError::Missing(_))) => {}
@@ -298,7 +304,7 @@ impl Service {
             }
         }
 
-        chores.kept = None;
+        housekeeping.kept = None;
         let numbers = bucket.numbers().await?;
         let Some(oldest) = numbers.into_iter().find(|number| *number >= stated) else {
             self.set_kept(if self.host.settings().is_on() { Kept::Unknown } else { Kept::None });
@@ -311,7 +317,7 @@ impl Service {
 
         let heads = bucket.point(oldest).await?.heads();
         self.set_kept(Kept::Since(Arc::new(heads)));
-        chores.kept = Some(oldest);
+        housekeeping.kept = Some(oldest);
         Ok(())
     }
 

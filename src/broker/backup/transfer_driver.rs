@@ -33,8 +33,8 @@ use crate::{
     tier::{
         Edit, NotOwner, Tier,
         build::{Builder, CHUNK_BYTES, Facts},
-        names::{Folder, INDEXES, LOG, MANIFEST},
-        ownership::{Standing, Token},
+        names::{INDEXES, LOG, MANIFEST, PartitionPrefix},
+        ownership::{Ownership, Token},
     },
 };
 
@@ -125,7 +125,7 @@ impl<'a> TierSink<'a> {
         let base = first.base_offset.min(from);
         let id = tier.entropy.uuid();
         let segment = Segment { base, id: id.to_string(), ..Segment::default() };
-        let name = Folder::of(self.replica.key, &self.head).object(&segment, LOG);
+        let name = PartitionPrefix::of(self.replica.key, &self.head).object(&segment, LOG);
         let upload = tier.store.upload(&name).await.map_err(text)?;
 
         Ok(OpenSegment {
@@ -162,13 +162,13 @@ impl<'a> TierSink<'a> {
         let epochs = facts.epochs.clone();
 
         tier.check_owner(service.host.image().tiers()).await.map_err(text)?;
-        let folder = Folder::of(key, &self.head);
-        let edit = Edit::of(tier, folder.clone(), &self.head, leader_epoch).await;
+        let prefix = PartitionPrefix::of(key, &self.head);
+        let edit = Edit::of(tier, prefix.clone(), &self.head, leader_epoch).await;
         let mut edit = edit.map_err(text)?;
         let author = (service.table.node_id, now_ms);
-        let built = builder.with_facts(facts).finish(&folder, id, edit.epochs(), author);
+        let built = builder.with_facts(facts).finish(&prefix, id, edit.epochs(), author);
         for (suffix, content) in [(INDEXES, built.indexes), (MANIFEST, built.manifest)] {
-            let name = folder.object(&built.segment, suffix);
+            let name = prefix.object(&built.segment, suffix);
             tier.store.put(&name, content).await.map_err(text)?;
         }
 
@@ -247,9 +247,9 @@ impl Service {
         };
 
         let token = Token::parse(image.tiers().owner().map_or("", |token| token));
-        let standing = self.tier.standing_of(token).await.map_err(text)?;
+        let ownership = self.tier.ownership_of(token).await.map_err(text)?;
         let is_foreign =
-            token.is_copy() || matches!(standing, Standing::Foreign | Standing::Forked);
+            token.is_copy() || matches!(ownership, Ownership::Foreign | Ownership::Forked);
         if is_foreign { Ok(false) } else { Err(why) }
     }
 
@@ -280,7 +280,7 @@ impl Service {
             return Ok(false);
         }
 
-        let producers = self.tier.load_producers(&Folder::of(key, &head), &head).await?;
+        let producers = self.tier.load_producers(&PartitionPrefix::of(key, &head), &head).await?;
         let mut sink = TierSink {
             service: self,
             replica,

@@ -1,5 +1,5 @@
 //! A leader's uploads for one point, in three passes: a piece of every partition that has new
-//! records, then what backlogs remain, and then upkeep. So neither a backlog nor a merge makes
+//! records, then what backlogs remain, and then maintenance. So neither a backlog nor a merge makes
 //! another partition late. `chain` decides, and `progress` keeps the results.
 
 use std::{
@@ -13,7 +13,7 @@ use futures::{StreamExt as _, stream};
 
 use super::{
     Bucket, Service,
-    chain::{self, Fit, Found, Noted, Shape, Terms, Upkeep},
+    chain::{self, ChainOptions, Fit, Found, Maintenance, Noted, Shape},
     names,
     point::Point,
     progress::Entry,
@@ -90,7 +90,7 @@ impl Run {
 enum Pass {
     First,
     Backlog,
-    Upkeep,
+    Maintenance,
 }
 
 /// See the file's header.
@@ -99,11 +99,11 @@ pub(super) struct Uploader {
     round: u64,
     parent: Option<Arc<Point>>,
     noted: Arc<BTreeMap<Key, Noted>>,
-    /// Those of `noted` that belong in the point, in the order of their turns.
+    /// Those of `noted` that belong in the point, in upload order.
     keys: Vec<Key>,
     defective: BTreeSet<Key>,
     upload: Upload,
-    terms: Terms,
+    opts: ChainOptions,
     /// No piece begins later.
     until: Mono,
 }
@@ -138,26 +138,26 @@ impl Uploader {
             noted,
             keys,
             defective: keys_of(&upload.defective),
-            terms: Terms { number, erase_before_ms: upload.erase_before_ms, limits, key_id },
+            opts: ChainOptions { number, erase_before_ms: upload.erase_before_ms, limits, key_id },
             until: service.now().mono.after_ms(upload.window_ms),
             upload,
         }
     }
 
     pub(super) async fn run(&self, service: &Service) {
-        for pass in [Pass::First, Pass::Backlog, Pass::Upkeep] {
-            if pass == Pass::Upkeep && !self.upload.tidies {
+        for pass in [Pass::First, Pass::Backlog, Pass::Maintenance] {
+            if pass == Pass::Maintenance && !self.upload.tidies {
                 break;
             }
-            let turn = |key: Key| async move {
+            let upload_one = |key: Key| async move {
                 let Some(log) = self.noted.get(&key) else { return };
                 let work = Work { uploader: self, service, key, log };
-                if let Err(error) = Box::pin(work.take_turn(pass)).await {
+                if let Err(error) = Box::pin(work.run_pass(pass)).await {
                     let name = service.name_of(key);
                     service.progress.lock().fail(format!("{name}: {error}"));
                 }
             };
-            stream::iter(self.keys.clone()).for_each_concurrent(CONCURRENCY, turn).await;
+            stream::iter(self.keys.clone()).for_each_concurrent(CONCURRENCY, upload_one).await;
 
             if let Err(error) = self.store_pack(service, 1).await {
                 service.progress.lock().fail(error.to_string());
@@ -169,7 +169,7 @@ impl Uploader {
     async fn store_pack(&self, service: &Service, bytes: u64) -> Result<(), StoreError> {
         let Some(pack) = service.progress.lock().close_pack(bytes) else { return Ok(()) };
         let length = pack.content.len() as u64;
-        Bucket(&service.tier).put((self.terms.number, pack.id), pack.content.into()).await?;
+        Bucket(&service.tier).put((self.opts.number, pack.id), pack.content.into()).await?;
 
         let mut progress = service.progress.lock();
         progress.pack_stored(pack.id);
@@ -217,7 +217,7 @@ impl Work<'_> {
         self.service.progress.lock().update(entry);
     }
 
-    async fn take_turn(&self, pass: Pass) -> Result<(), UploadError> {
+    async fn run_pass(&self, pass: Pass) -> Result<(), UploadError> {
         let stored = self.service.progress.lock().stored(self.key).cloned();
         let mut entry = match stored {
             Some(stored) if stored.round == self.uploader.round => stored.partition,
@@ -246,7 +246,7 @@ impl Work<'_> {
                 while self.extend(&mut entry).await? {}
                 Ok(())
             }
-            Pass::Upkeep => {
+            Pass::Maintenance => {
                 while !entry.is_stale && !self.is_late() && self.tidy(&mut entry).await? {
                     self.save(&entry);
                 }
@@ -279,7 +279,7 @@ impl Work<'_> {
 
     /// The partition's entry, as far as the log still bears it out.
     async fn resume(&self, stored: Option<Partition>) -> Result<Partition, UploadError> {
-        let Uploader { parent, upload, terms, defective, .. } = self.uploader;
+        let Uploader { parent, upload, opts, defective, .. } = self.uploader;
         let is_inherited = stored.is_none();
         let old = stored.or_else(|| parent.as_ref()?.partition(self.key).cloned());
         let mut entry = old.unwrap_or_default();
@@ -303,8 +303,8 @@ impl Work<'_> {
         } else if fit == Fit::Forked && has_records {
             // Each point has those records until the chain is replaced.
             let is_known =
-                was_stale && entry.forked_after > 0 && entry.forked_after + 2 >= terms.number;
-            entry.forked_after = terms.number - 1;
+                was_stale && entry.forked_after > 0 && entry.forked_after + 2 >= opts.number;
+            entry.forked_after = opts.number - 1;
             if !is_known {
                 tracing::error!(
                     partition = %self.service.name_of(self.key),
@@ -321,7 +321,7 @@ impl Work<'_> {
         }
         if let Some(mut next) = entry.next.take().filter(|_| !is_defective) {
             let found = self.find(&next).await?;
-            if chain::may_resume(&next, self.log, found, terms.erase_before_ms) {
+            if chain::may_resume(&next, self.log, found, opts.erase_before_ms) {
                 chain::adopt(&mut next, self.log, upload.clock_ms);
                 entry.next = Some(next);
             }
@@ -363,7 +363,7 @@ impl Work<'_> {
 
     /// Makes `run` a piece.
     async fn store(&self, run: &Run, may_pack: bool) -> Result<Link, StoreError> {
-        let Terms { number, limits, .. } = self.uploader.terms;
+        let ChainOptions { number, limits, .. } = self.uploader.opts;
         let length = run.content.len() as u64;
         let link = Link {
             number,
@@ -393,7 +393,7 @@ impl Work<'_> {
         if offsets.is_empty() || self.is_late() {
             return Ok(false);
         }
-        let run = self.read(offsets, self.uploader.terms.limits.piece_bytes).await?;
+        let run = self.read(offsets, self.uploader.opts.limits.piece_bytes).await?;
         if !chain.links.is_empty() && run.base.is_some_and(|base| base < chain.end) {
             return Err(UploadError::Corrupt(chain.end));
         }
@@ -419,7 +419,7 @@ impl Work<'_> {
         Ok(true)
     }
 
-    /// Takes one step of upkeep. Returns whether there was one.
+    /// Takes one maintenance step. Returns whether there was one.
     async fn tidy(&self, entry: &mut Partition) -> Result<bool, UploadError> {
         if let Some(next) = &mut entry.next {
             let has_grown = self.append(next).await?;
@@ -429,18 +429,18 @@ impl Work<'_> {
         let Some(chain) = entry.chain.as_mut().filter(|c| c.end == self.log.target()) else {
             return Ok(false);
         };
-        let Some(step) = chain::next_upkeep(chain, self.log, self.uploader.terms) else {
+        let Some(step) = chain::next_maintenance(chain, self.log, self.uploader.opts) else {
             return Ok(false);
         };
 
         let floor = self.log.start.floor();
         let (range, links) = match step {
-            Upkeep::Replace => {
+            Maintenance::Replace => {
                 entry.next = Some(self.begin_replacement().await?);
                 return Ok(true);
             }
-            Upkeep::Unfold => (0..1, Bucket(&self.service.tier).page(&chain.links[0]).await?),
-            Upkeep::Trim => {
+            Maintenance::Unfold => (0..1, Bucket(&self.service.tier).page(&chain.links[0]).await?),
+            Maintenance::Trim => {
                 let old = chain.links[0];
                 let run = self.read(floor..old.end, u64::MAX).await?;
                 let mut links = Vec::new();
@@ -449,11 +449,13 @@ impl Work<'_> {
                 }
                 (0..1, links)
             }
-            Upkeep::Merge { links, level, may_pack } => {
+            Maintenance::Merge { links, level, may_pack } => {
                 (links.clone(), self.merge(&chain.links[links], level, may_pack).await?)
             }
-            Upkeep::Fold(links) => (links.clone(), vec![self.fold(&chain.links[links]).await?]),
-            Upkeep::Reencrypt(at) => {
+            Maintenance::Fold(links) => {
+                (links.clone(), vec![self.fold(&chain.links[links]).await?])
+            }
+            Maintenance::Reencrypt(at) => {
                 let pieces = Bucket(&self.service.tier).page(&chain.links[at]).await?;
                 (at..at + 1, vec![self.fold(&pieces).await?])
             }
@@ -494,7 +496,7 @@ impl Work<'_> {
 
     async fn fold(&self, pieces: &[Link]) -> Result<Link, StoreError> {
         let bucket = Bucket(&self.service.tier);
-        let id = (self.uploader.terms.number, self.service.tier.entropy.u64());
+        let id = (self.uploader.opts.number, self.service.tier.entropy.u64());
         let content = bucket.sealed(id, &Page { links: pieces.to_vec() })?;
         let link = Link {
             number: id.0,
@@ -505,7 +507,7 @@ impl Work<'_> {
             end: pieces[pieces.len() - 1].end,
             written_ms: pieces.iter().map(|piece| piece.written_ms).min().unwrap_or(0),
             paged_bytes: pieces.iter().map(|piece| piece.length).sum(),
-            key_id: self.uploader.terms.key_id,
+            key_id: self.uploader.opts.key_id,
             ..Link::default()
         };
         bucket.put(id, content).await.map(|()| link)

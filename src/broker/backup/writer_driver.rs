@@ -15,7 +15,7 @@ use super::{
     member_driver::KEY_CHECK,
     names,
     point::{Draft, Point, is_exact},
-    round::{Collected, Effect, Input, Round, RoundError, Terms},
+    round::{Collected, Effect, Input, Round, RoundError, RoundOptions},
     schedule,
     service_driver::Known,
 };
@@ -64,10 +64,10 @@ pub(super) enum WriteError {
 
 /// Why a point is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub(super) enum Trigger {
     Due,
     /// `vltava backup now`.
-    Asked,
+    Manual,
     /// `vltava backup now --rewrite`: replace what was written before this backup time, or before
     /// this point if there is none.
     Rewrite(Option<i64>),
@@ -118,10 +118,10 @@ impl Service {
     async fn run_round(
         self: &Arc<Self>,
         id: u64,
-        terms: Terms,
+        opts: RoundOptions,
     ) -> Result<(Box<Collected>, crate::base::Now), RoundError> {
         let mut effects = Vec::new();
-        let mut round = Round::start(terms, &mut effects);
+        let mut round = Round::start(opts, &mut effects);
         let mut pending = FuturesUnordered::<BoxFuture<'_, Input>>::new();
         let mut cut_at = self.now();
         loop {
@@ -192,7 +192,7 @@ impl Service {
     pub(super) async fn write(
         self: &Arc<Self>,
         known: &Known,
-        occasion: Occasion,
+        trigger: Trigger,
     ) -> Result<Option<Written>, WriteError> {
         self.check_writer().await?;
         if known.number == 0 && awaits_token_for_points(self.host.image().tiers()) {
@@ -202,7 +202,7 @@ impl Service {
 
         let brokers = schedule::members(&self.host.image());
         let round = self.tier.entropy.u64();
-        let written = Box::pin(self.write_round(known, occasion, round, &brokers)).await;
+        let written = Box::pin(self.write_round(known, trigger, round, &brokers)).await;
 
         let point = written.as_ref().ok().and_then(Option::as_ref).map(|written| &written.point);
         // A round that needs no point ends with its parent, so that retention does not wait for one.
@@ -214,7 +214,7 @@ impl Service {
         if point.is_some_and(|point| point.header.behind == 0 && point.is_complete())
             && !Backups::of(self.host.image().tiers()).is_active()
         {
-            // After a failure the next point asks again.
+            // After a failure the next point retries.
             _ = self.host.submit(Change { kind: Some(change::Kind::Activate(Empty {})) }).await;
         }
         written
@@ -229,7 +229,7 @@ impl Service {
     async fn write_round(
         self: &Arc<Self>,
         known: &Known,
-        occasion: Occasion,
+        trigger: Trigger,
         round: u64,
         brokers: &[NodeId],
     ) -> Result<Option<Written>, WriteError> {
@@ -251,8 +251,8 @@ impl Service {
             Some(old) => clock_after(old.clock_ms, elapsed_ms, settings.interval_ms()),
             None => 1,
         };
-        let erase_before_ms = match occasion {
-            Occasion::Rewrite(before_ms) => before_ms.unwrap_or(clock_ms).min(clock_ms),
+        let erase_before_ms = match trigger {
+            Trigger::Rewrite(before_ms) => before_ms.unwrap_or(clock_ms).min(clock_ms),
             _ => clock_ms - ERASE_AFTER_MS,
         };
         let erase_before_ms = erase_before_ms.max(ancestor.map_or(0, |p| p.body.erase_before_ms));
@@ -264,7 +264,7 @@ impl Service {
             partition: key.1,
             ..Leadership::default()
         };
-        let terms = Terms {
+        let opts = RoundOptions {
             brokers: brokers.to_vec(),
             image: Arc::clone(&before),
             prepare: Prepare {
@@ -277,17 +277,17 @@ impl Service {
             upload: Upload {
                 clock_ms,
                 erase_before_ms,
-                window_ms: match occasion {
-                    Occasion::Shutdown => WINDOW_MS_MIN,
+                window_ms: match trigger {
+                    Trigger::Shutdown => WINDOW_MS_MIN,
                     _ => (settings.interval_ms() / 5 * 4).max(WINDOW_MS_MIN),
                 },
-                tidies: matches!(occasion, Occasion::Due | Occasion::Rewrite(_)),
+                tidies: matches!(trigger, Trigger::Due | Trigger::Rewrite(_)),
                 is_new_timeline: parent.is_some_and(|parent| parent.body.timeline != timeline),
                 skipped: Vec::new(),
                 defective: defective.iter().map(named).collect(),
             },
         };
-        let (collected, cut_at) = self.run_round(round, terms).await?;
+        let (collected, cut_at) = self.run_round(round, opts).await?;
 
         let uploaded_bytes = collected.uploads.values().flatten().map(|up| up.bytes).sum();
         let now = self.host.image();
@@ -319,7 +319,7 @@ impl Service {
 
         let point = Point { header, body, hash: Default::default() };
         let adds_nothing = parent.is_some_and(|parent| point.has_nothing_beyond(parent));
-        if occasion == Occasion::Shutdown && !is_exact(&header) && adds_nothing {
+        if trigger == Trigger::Shutdown && !is_exact(&header) && adds_nothing {
             return Ok(None);
         }
         let point = Arc::new(self.create(point, parent).await?);

@@ -5,13 +5,13 @@
 //! - [`share_state`]: how far share groups are with each record, in `__share_group_state`.
 //! - [`runtime`]: what the three run on.
 //!
-//! Invariants: nobody is told of anything that another leader could still take back, but by lists
-//! and descriptions of groups; nobody is told less by a new leader than by the one before. `runtime`
-//! names none of the other folders, `transaction` and `share_state` name `runtime` alone, and
+//! Invariants: no client sees anything that another leader could still take back, but by lists
+//! and descriptions of groups; a new leader never reports less than the one before. `runtime`
+//! names none of the other modules, `transaction` and `share_state` name `runtime` alone, and
 //! `group` reaches the share coordinators through the port [`SharePersister`].
 //!
 //! Does not know the wire: `server/api` makes calls of requests, and responses of replies. Only
-//! what coordinators ask of other brokers (markers, share state) is written as requests here.
+//! what coordinators send to other brokers (markers, share state) is written as requests here.
 //!
 //! # Groups, transactions, share state
 //! 1. Each partition of `__consumer_offsets`, `__transaction_state` or `__share_group_state` is a
@@ -37,8 +37,8 @@ pub mod transaction;
 pub use group::{
     calls::Client,
     driver::Coordinators,
-    settings::{ConsumerSettings, MigrationPolicy, Settings},
-    standing::GroupStanding,
+    settings::{ConsumerSettings, Settings},
+    status::GroupStatus,
 };
 pub use runtime::{
     ports::{Appended, Bounds, Chunk, ShardLog},

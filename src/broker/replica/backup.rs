@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use super::{
-    dirs::moves, partition::Partition, table::ReplicaTable, upkeep_driver::write_recovery_points_in,
+    dirs::moves, maintenance_driver::write_recovery_points_in, partition::Partition,
+    table::ReplicaTable,
 };
 use crate::{
     base::{LeaderEpoch, Now, Offset},

@@ -30,7 +30,7 @@ pub struct Brokers {
     /// When this broker's leader lease ends. Never, unless a driver keeps it.
     lease: AtomicU64,
     /// Local leaders with responses that wait for the lease.
-    holding: Mutex<BTreeSet<TopicPartition>>,
+    with_delayed_acks: Mutex<BTreeSet<TopicPartition>>,
     kept_markers: ArcSwap<KeptMarkers>,
     /// Local leaders that have yet to write theirs.
     lacking_markers: Mutex<BTreeSet<TopicPartition>>,
@@ -53,7 +53,7 @@ impl Brokers {
             alive: ArcSwap::default(),
             reporting: Mutex::default(),
             lease: AtomicU64::new(Mono::NEVER.0),
-            holding: Mutex::default(),
+            with_delayed_acks: Mutex::default(),
             kept_markers: ArcSwap::default(),
             lacking_markers: Mutex::default(),
             writes_points: AtomicBool::default(),
@@ -81,12 +81,12 @@ impl Brokers {
         self.writes_points.load(Ordering::Acquire)
     }
 
-    pub(super) fn note_holding(&self, tp: &TopicPartition) {
-        self.holding.lock().unwrap_or_else(PoisonError::into_inner).insert(tp.clone());
+    pub(super) fn note_delayed_acks(&self, tp: &TopicPartition) {
+        self.with_delayed_acks.lock().unwrap_or_else(PoisonError::into_inner).insert(tp.clone());
     }
 
-    pub(super) fn take_holding(&self) -> BTreeSet<TopicPartition> {
-        std::mem::take(&mut self.holding.lock().unwrap_or_else(PoisonError::into_inner))
+    pub(super) fn take_delayed_acks(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut self.with_delayed_acks.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(super) fn set_kept_markers(&self, markers: &KeptMarkers) {
@@ -118,8 +118,8 @@ impl Brokers {
         self.reporting.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
-    /// Takes over who is active (neither fenced nor shutting down) with their epochs. Tells whether
-    /// that is another set than before.
+    /// Takes over who is active (neither fenced nor shutting down) with their epochs. Returns
+    /// whether that is another set than before.
     pub fn set_active(&self, active: BTreeMap<NodeId, i64>) -> bool {
         let changed = **self.active.load() != active;
         if changed {
@@ -128,7 +128,7 @@ impl Brokers {
         changed
     }
 
-    /// Takes over who is not fenced. Tells whether that is another set than before.
+    /// Takes over who is not fenced. Returns whether that is another set than before.
     pub fn set_alive(&self, alive: BTreeSet<NodeId>) -> bool {
         let changed = **self.alive.load() != alive;
         if changed {
@@ -146,7 +146,7 @@ impl Brokers {
 
     /// Whether a broker is not fenced (`MetadataCache.hasAliveBroker`).
     #[must_use]
-    pub fn is_alive(&self, broker: NodeId) -> bool {
+    pub(crate) fn is_alive(&self, broker: NodeId) -> bool {
         self.alive.load().contains(&broker)
     }
 

@@ -12,13 +12,13 @@ use std::{
 };
 
 use super::{
+    maintenance_driver,
     partition::Partition,
     table::{ReplicaTable, Slot},
-    upkeep_driver,
 };
 use crate::{
     base::{Mono, Offset, TopicPartition, Uuid, counters},
-    log::{Assignment, CleanError, CleanStats, CleanTerms, Cleaning, Log, LogError, Ward},
+    log::{Assignment, CleanError, CleanOptions, CleanStats, Cleaning, Log, LogAccess, LogError},
 };
 
 /// A rate at or above which nothing is slowed down.
@@ -80,7 +80,7 @@ pub struct CleanerDriver {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-impl Ward for Slot {
+impl LogAccess for Slot {
     fn with<R>(&self, f: impl FnOnce(&mut Log) -> R) -> R {
         f(&mut self.lock().log)
     }
@@ -234,7 +234,7 @@ impl Shared {
                 }
                 loads -= 1;
             }
-            // Tells the log the real high watermark, which a backup can keep above that bound.
+            // Gives the log the real high watermark, which a backup can keep above that bound.
             _ = partition.marks(now);
             let high_watermark = partition.cleanable_below();
             if partition.log.config().max_compaction_lag_ms < i64::MAX {
@@ -242,11 +242,13 @@ impl Shared {
                 // reports a failure.
                 _ = partition.roll_if_due(now);
             }
-            let dirt = partition.log.dirt(high_watermark, now);
+            let dirty_range = partition.log.dirty_range(high_watermark, now);
             drop(partition);
-            match dirt {
-                Ok(Some(dirt)) if best.as_ref().is_none_or(|(b, _)| dirt.ratio() > *b) => {
-                    best = Some((dirt.ratio(), slot));
+            match dirty_range {
+                Ok(Some(dirty_range))
+                    if best.as_ref().is_none_or(|(b, _)| dirty_range.ratio() > *b) =>
+                {
+                    best = Some((dirty_range.ratio(), slot));
                 }
                 Ok(_) | Err(LogError::Offline { .. }) => {}
                 Err(e) => {
@@ -265,8 +267,8 @@ impl Shared {
             return None;
         }
         let high_watermark = partition.cleanable_below();
-        let dirt = partition.log.dirt(high_watermark, now).ok()??;
-        let work = partition.log.begin_cleaning(dirt);
+        let dirty_range = partition.log.dirty_range(high_watermark, now).ok()??;
+        let work = partition.log.begin_cleaning(dirty_range);
         drop(partition);
         state.in_progress.insert(slot.id());
         Some((slot, work))
@@ -274,9 +276,9 @@ impl Shared {
 
     /// Cleans it and takes note of the outcome. False if it is better to rest before the next.
     fn clean(&self, slot: &Slot, work: &Assignment) -> bool {
-        let terms = self.terms();
+        let opts = self.opts();
         let mut pace = |bytes| self.pace(bytes);
-        let mut cleaning = Cleaning::new(slot, work, terms, &mut pace);
+        let mut cleaning = Cleaning::new(slot, work, opts, &mut pace);
         let began = self.mono();
         let mut indexed = Duration::ZERO;
         let done = cleaning.index().and_then(|()| {
@@ -291,8 +293,8 @@ impl Shared {
             Ok(end) => {
                 let took = self.mono().since(began);
                 report(&partition, work, end, &stats, took, indexed);
-                upkeep_driver::write_cleaner_points_in(&self.table, slot.dir());
-                upkeep_driver::retention_of(&self.table, slot);
+                maintenance_driver::write_cleaner_points_in(&self.table, slot.dir());
+                maintenance_driver::retention_of(&self.table, slot);
                 true
             }
             Err(CleanError::Aborted) => {
@@ -320,10 +322,10 @@ impl Shared {
         }
     }
 
-    fn terms(&self) -> CleanTerms {
+    fn opts(&self) -> CleanOptions {
         let state = self.lock();
         let threads = state.settings.threads.max(1);
-        CleanTerms {
+        CleanOptions {
             map_bytes: state.settings.dedupe_bytes / threads,
             map_load: state.settings.load_factor,
             // Half for reading, half for writing.
@@ -383,7 +385,7 @@ fn report(
     let total = rate(stats.indexed_bytes + stats.bytes_before, took);
     tracing::info!(
         %partition,
-        from = work.dirt.first_dirty,
+        from = work.dirty_range.first_dirty,
         to = end,
         mb_before = %format_args!("{:.1}", mb(stats.bytes_before)),
         mb_after = %format_args!("{:.1}", mb(stats.bytes_after)),

@@ -4,12 +4,12 @@
 use std::{collections::BTreeMap, sync::Arc, thread};
 
 use super::{
+    maintenance_driver::Work,
     table::{ReplicaTable, Slot},
-    upkeep_driver::Work,
 };
 use crate::{
     base::Now,
-    log::{CleanEntry, Closing, LogDir, LogError, dir::held},
+    log::{CleanEntry, Closing, LogDir, LogError, dir::buffered},
     sched::threads,
 };
 
@@ -68,7 +68,7 @@ fn close_dir(table: &ReplicaTable, index: usize, broker_epoch: i64) {
     }
     if !clean {
         // It needs no free space. A failure takes the directory offline, which logs it.
-        _ = held::close(&dir.log_dir);
+        _ = buffered::close(&dir.log_dir);
     }
     if clean
         && dir.log_dir.offline_reason().is_none()

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 
 use super::{
-    partition::{Committed, Refusal},
+    partition::{ApiError, Committed},
     table::{ReplicaTable, Slot},
 };
 use crate::{
@@ -26,7 +26,7 @@ impl Slot {
         &self,
         read: &SchemasRequest,
         now: Now,
-    ) -> Result<SchemasResponse, Refusal> {
+    ) -> Result<SchemasResponse, ApiError> {
         let mut partition = self.lock_led(-1)?;
         let (leader_epoch, marks) = (partition.leader_epoch(), partition.marks(now)?);
         let restarts = !(marks.log_start..=marks.log_end).contains(&read.offset)
@@ -56,7 +56,7 @@ impl ReplicaTable {
         slot: &Arc<Slot>,
         (leader_epoch, offset): (LeaderEpoch, Offset),
         batch: &Bytes,
-    ) -> Result<Option<oneshot::Receiver<Committed>>, Refusal> {
+    ) -> Result<Option<oneshot::Receiver<Committed>>, ApiError> {
         let (mut partition, now) = (slot.lock_led(leader_epoch.max(0))?, self.clock.now());
         if partition.log.log_end_offset() != offset {
             return Err(ErrorCode::OffsetOutOfRange.into());

@@ -20,7 +20,7 @@ struct Round {
 }
 
 impl ReplicaTable {
-    /// Asks for a flush of `slot`; whoever waits is told when it is done. While one is under way
+    /// Requests a flush of `slot`; waiters are notified when it is done. While one is under way
     /// the request joins the next, which covers all that came meanwhile: group commit.
     pub fn flush(&self, slot: &Arc<Slot>) {
         begin(&self.dirs()[slot.dir()].flusher, &self.clock, vec![Arc::clone(slot)]);

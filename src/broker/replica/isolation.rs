@@ -1,7 +1,7 @@
-//! Whether this broker must assume that it has lost a partition without being told.
+//! Whether this broker must assume that it has lost a partition without being notified.
 //!
 //! A broker that reaches no controller keeps the metadata that it had, and would name itself as the
-//! leader for as long as a network partition lasts. Clients that ask only this broker would never
+//! leader for as long as a network partition lasts. Clients that query only this broker would never
 //! learn of the election. So it *disowns* a partition once every replica that could succeed it has
 //! stopped fetching from it: it names no leader, and rejects consumers.
 //!
@@ -86,13 +86,13 @@ pub fn set_verdict(table: &ReplicaTable, verdict: Verdict) -> bool {
 
 /// Whether no controller responds, and some broker has stopped fetching.
 #[must_use]
-pub fn is_isolated(table: &ReplicaTable) -> bool {
+pub(crate) fn is_isolated(table: &ReplicaTable) -> bool {
     !table.brokers.isolation.verdict.load().silent.is_empty()
 }
 
 /// Whether this broker leads the partition by its metadata, but has disowned it.
 #[must_use]
-pub fn disowns(table: &ReplicaTable, topic: Uuid, partition: PartitionId) -> bool {
+pub(crate) fn disowns(table: &ReplicaTable, topic: Uuid, partition: PartitionId) -> bool {
     let now = table.clock.now().mono;
     let slot = is_isolated(table).then(|| table.by_id(topic, partition)).flatten();
     slot.is_some_and(|slot| slot.try_lock().is_ok_and(|partition| partition.is_disowned(now)))

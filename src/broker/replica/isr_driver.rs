@@ -1,4 +1,4 @@
-//! Asks the controller for changes of ISRs (AlterPartition): at once where a follower caught up,
+//! Requests ISR changes from the controller (AlterPartition): at once where a follower caught up,
 //! every half `replica.lag.time.max.ms` where one lags. One request is under way at a time; what
 //! comes meanwhile goes together in the next (`DefaultAlterPartitionManager`).
 
@@ -7,7 +7,7 @@ use std::{future::poll_fn, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 use super::{
-    partition::leader::{IsrAnswer, IsrProposal},
+    partition::leader::{CommittedIsr, IsrProposal},
     table::{ReplicaTable, Slot},
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
         ControllerClient,
         command::{SubmitBody, SubmitCommand},
     },
-    net::patience::Patience,
+    net::adaptive_timeout::AdaptiveTimeout,
     pb::controller as pb,
 };
 
@@ -42,7 +42,7 @@ pub struct IsrDriver {
 }
 
 /// A partition, its proposal, and the ISR that the proposal replaces.
-type Asked = (Arc<Slot>, IsrProposal, Vec<i32>);
+type PendingProposal = (Arc<Slot>, IsrProposal, Vec<i32>);
 
 impl IsrDriver {
     /// Starts the task; it ends when `stop` turns true.
@@ -60,7 +60,7 @@ impl IsrDriver {
         let (mut tick, mut retry) = (Instant::now() + every, Instant::now());
         let (mut queue, mut again) = (Vec::new(), Vec::new());
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-        let mut patience = Patience::default();
+        let mut adaptive_timeout = AdaptiveTimeout::default();
         loop {
             tokio::select! {
                 due = poll_fn(|cx| self.table.isr.poll_due(cx)) => queue.extend(due),
@@ -73,7 +73,7 @@ impl IsrDriver {
                 }
             }
             while !queue.is_empty() {
-                let failed = self.send(self.collect(&mut queue), &mut patience).await;
+                let failed = self.send(self.collect(&mut queue), &mut adaptive_timeout).await;
                 if failed.is_empty() {
                     backoff.reset();
                 } else {
@@ -85,10 +85,10 @@ impl IsrDriver {
     }
 
     /// The proposals of the partitions in `queue`, for one request.
-    fn collect(&self, queue: &mut Vec<Arc<Slot>>) -> Vec<Asked> {
+    fn collect(&self, queue: &mut Vec<Arc<Slot>>) -> Vec<PendingProposal> {
         let now = self.table.clock.now();
-        let mut asked = Vec::new();
-        while asked.len() < BATCH_MAX
+        let mut pending = Vec::new();
+        while pending.len() < BATCH_MAX
             && let Some(slot) = queue.pop()
         {
             // Followers cannot fetch from a stalled leader, which must not remove them for that.
@@ -98,45 +98,51 @@ impl IsrDriver {
             drop(partition);
             let isr: Vec<i32> = proposal.isr.iter().map(|(id, _)| id.0).collect();
             tracing::debug!(partition = %slot.id(), ?before, ?isr, "Requesting an ISR change");
-            asked.push((slot, proposal, before));
+            pending.push((slot, proposal, before));
         }
-        asked
+        pending
     }
 
-    /// Sends one request; returns the partitions that want to ask again.
-    async fn send(&self, asked: Vec<Asked>, patience: &mut Patience) -> Vec<Arc<Slot>> {
-        if asked.is_empty() {
+    /// Sends one request; returns the partitions that want to retry.
+    async fn send(
+        &self,
+        pending: Vec<PendingProposal>,
+        adaptive_timeout: &mut AdaptiveTimeout,
+    ) -> Vec<Arc<Slot>> {
+        if pending.is_empty() {
             return Vec::new();
         }
         let began = Instant::now();
-        let answers = self.ask(&asked, patience.timeout()).await;
-        patience.record(began.elapsed());
+        let responses = self.send_proposals(&pending, adaptive_timeout.timeout()).await;
+        adaptive_timeout.record(began.elapsed());
 
         let now = self.table.clock.now();
         let (mut again, mut changed) = (Vec::new(), 0);
-        for (at, (slot, proposal, before)) in asked.into_iter().enumerate() {
-            let answer = match &answers {
-                Ok(answers) => answers.get(at).map_or(Err(ErrorCode::UnknownServerError), answer),
+        for (at, (slot, proposal, before)) in pending.into_iter().enumerate() {
+            let result = match &responses {
+                Ok(responses) => {
+                    responses.get(at).map_or(Err(ErrorCode::UnknownServerError), committed_isr)
+                }
                 Err(code) => Err(*code),
             };
             if let Err(code @ (ErrorCode::IneligibleReplica | ErrorCode::NewLeaderElected)) =
-                &answer
+                &result
             {
                 // Expected while a follower's directory is full or stalled, and after a reassignment.
                 tracing::debug!(partition = %slot.id(), %code, "Failed to alter the ISR");
-            } else if let Err(code) = &answer {
+            } else if let Err(code) = &result {
                 tracing::info!(partition = %slot.id(), %code, "Failed to alter the ISR");
             }
             // Not by comparing the partition: the metadata often gets there before the response.
-            if let Ok(answer) = &answer {
-                self.table.replication.isr_changed(before.len(), answer.isr.len());
+            if let Ok(result) = &result {
+                self.table.replication.isr_changed(before.len(), result.isr.len());
                 changed += 1;
                 if changed <= LOGGED_MAX {
-                    log_change(&slot, &before, &proposal, &isr_of(&answer.isr));
+                    log_change(&slot, &before, &proposal, &isr_of(&result.isr));
                 }
             }
-            let answered = slot.update(move |p| p.isr_answered(&proposal, answer, now));
-            if answered == Some(true) {
+            let outcome = slot.update(move |p| p.on_isr_response(&proposal, result, now));
+            if outcome == Some(true) {
                 again.push(slot);
             }
         }
@@ -146,9 +152,9 @@ impl IsrDriver {
         again
     }
 
-    async fn ask(
+    async fn send_proposals(
         &self,
-        asked: &[Asked],
+        pending: &[PendingProposal],
         timeout: Duration,
     ) -> Result<Vec<pb::AlterPartitionResult>, ErrorCode> {
         let broker_epoch = *self.epoch.borrow();
@@ -158,7 +164,7 @@ impl IsrDriver {
         let command = SubmitCommand::AlterPartition(pb::AlterPartition {
             broker_id: self.table.node_id.0,
             broker_epoch,
-            partitions: asked.iter().map(item).collect(),
+            partitions: pending.iter().map(item).collect(),
         });
         let reply = self.client.submit(command, timeout).await;
         let reply = reply.map_err(|e| {
@@ -227,7 +233,7 @@ fn check(number: i32) -> Result<(), ErrorCode> {
     if number == 0 { Ok(()) } else { Err(code(number)) }
 }
 
-fn item((slot, proposal, _): &Asked) -> pb::AlterPartitionItem {
+fn item((slot, proposal, _): &PendingProposal) -> pb::AlterPartitionItem {
     let member =
         |(id, epoch): &(NodeId, i64)| pb::IsrMember { broker_id: id.0, broker_epoch: *epoch };
     pb::AlterPartitionItem {
@@ -240,9 +246,9 @@ fn item((slot, proposal, _): &Asked) -> pb::AlterPartitionItem {
     }
 }
 
-fn answer(result: &pb::AlterPartitionResult) -> Result<IsrAnswer, ErrorCode> {
+fn committed_isr(result: &pb::AlterPartitionResult) -> Result<CommittedIsr, ErrorCode> {
     check(result.error)?;
-    Ok(IsrAnswer {
+    Ok(CommittedIsr {
         leader_epoch: result.leader_epoch,
         partition_epoch: result.partition_epoch,
         isr: result.isr.iter().map(|id| NodeId(*id)).collect(),

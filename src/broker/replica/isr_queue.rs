@@ -49,7 +49,7 @@ impl IsrQueue {
     }
 
     /// Ready when some partition has something to propose.
-    pub fn poll_due(&self, cx: &mut Context<'_>) -> Poll<Vec<Arc<Slot>>> {
+    pub(crate) fn poll_due(&self, cx: &mut Context<'_>) -> Poll<Vec<Arc<Slot>>> {
         self.waker.register(cx.waker());
         let due = self.take_due();
         if due.is_empty() { Poll::Pending } else { Poll::Ready(due) }

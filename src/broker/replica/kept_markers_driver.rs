@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 
 use super::{
-    partition::Refusal,
+    partition::ApiError,
     table::{ReplicaTable, Slot},
 };
 use crate::base::Offset;
@@ -23,10 +23,10 @@ pub async fn run(table: Arc<ReplicaTable>, mut published: watch::Receiver<Offset
             let job = move || Arc::clone(slot.log_dir()).run(move || write(&owned, &slot));
             match spawn_blocking(job).await {
                 Ok(Some(Ok(()))) => continue,
-                Ok(Some(Err(refusal))) => tracing::warn!(
+                Ok(Some(Err(error))) => tracing::warn!(
                     partition = %id,
                     "Failed to end the transactions of a restored topic, retrying: {}",
-                    refusal.message.unwrap_or_else(|| refusal.code.to_string()),
+                    error.message.unwrap_or_else(|| error.code.to_string()),
                 ),
                 // The directory is stalled, which is reported elsewhere.
                 Ok(None) | Err(_) => {}
@@ -36,7 +36,7 @@ pub async fn run(table: Arc<ReplicaTable>, mut published: watch::Receiver<Offset
     }
 }
 
-fn write(table: &ReplicaTable, slot: &Arc<Slot>) -> Result<(), Refusal> {
+fn write(table: &ReplicaTable, slot: &Arc<Slot>) -> Result<(), ApiError> {
     let (mut partition, now) = (slot.lock_for_io()?, table.clock.now());
     partition.write_kept_markers(now)?;
     let flush = table.look_after(slot, &mut partition, now);

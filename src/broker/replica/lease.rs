@@ -6,7 +6,7 @@
 //! (`controller/brokers/lease`).
 //!
 //! Without a lease it still appends, but holds the response until every replica that could be
-//! elected has the record (`partition/held`). That is safe whatever the controller has decided, so
+//! elected has the record (`partition/delayed_acks`). That is safe whatever the controller has decided, so
 //! a controller outage makes `acks=1` as slow as `acks=all` and does not stop it.
 //!
 //! Invariants:

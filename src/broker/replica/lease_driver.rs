@@ -1,5 +1,5 @@
 //! Feeds the leader lease from the heartbeats and the metadata, and sends the responses that were
-//! held while it had lapsed.
+//! delayed while it had lapsed.
 
 use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
@@ -28,7 +28,8 @@ pub async fn run(
     mut published: watch::Receiver<Offset>,
 ) {
     let renewed = Arc::new(Notify::new());
-    let _releasing = threads::on_requests(release_held(Arc::clone(&table), Arc::clone(&renewed)));
+    let _releasing =
+        threads::on_requests(release_delayed_acks(Arc::clone(&table), Arc::clone(&renewed)));
 
     let mut lease = Lease::default();
     granted.mark_changed();
@@ -55,13 +56,13 @@ pub async fn run(
 }
 
 /// A task of its own, because it takes the locks of partitions.
-async fn release_held(table: Arc<ReplicaTable>, renewed: Arc<Notify>) {
+async fn release_delayed_acks(table: Arc<ReplicaTable>, renewed: Arc<Notify>) {
     loop {
         renewed.notified().await;
         let now = table.clock.now().mono;
-        for id in table.brokers.take_holding() {
+        for id in table.brokers.take_delayed_acks() {
             let slot = table.by_name(&id.topic, id.partition);
-            slot.and_then(|slot| slot.update(move |partition| partition.release_held(now)));
+            slot.and_then(|slot| slot.update(move |partition| partition.release_delayed_acks(now)));
         }
     }
 }
@@ -74,7 +75,7 @@ fn input_of(table: &ReplicaTable, granted: Option<Granted>) -> Input {
     let now = table.clock.now().mono;
     match until.saturating_duration_since(Instant::now()) {
         // A lease that ends now would be valid for every append that read the clock just before,
-        // and that one would release all held responses.
+        // and that one would release all delayed responses.
         Duration::ZERO => Input::Revoked,
         left => Input::Granted { until: now.after(left), metadata_offset },
     }

@@ -1,8 +1,8 @@
 //! Leaders that this broker's fetchers lost their connection to just now. A killed process breaks the
-//! connections of its clients and of its followers in the same moment; the clients ask another
+//! connections of its clients and of its followers in the same moment; the clients query another
 //! broker for metadata at once, some of them (librdkafka) only then and again after a second. So that
-//! broker lets the question wait, for as long as a failover takes, until the controller has
-//! decided. (Apache Kafka answers with the dead leader until its session has ended.)
+//! broker lets the request wait, for as long as a failover takes, until the controller has
+//! decided. (Apache Kafka responds with the dead leader until its session has ended.)
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::base::NodeId;
 /// the election of a controller.
 const IN_DOUBT: Duration = Duration::from_millis(500);
 
-/// The leaders in question. Shared by the fetchers, which tell, and by those who ask.
+/// The suspected leaders. Shared by the fetchers, which report them, and by request handlers.
 #[derive(Debug, Default)]
 pub struct LostLeaders(watch::Sender<BTreeMap<NodeId, Instant>>);
 
@@ -38,9 +38,9 @@ impl LostLeaders {
         self.0.send_if_modified(|all| all.remove(&leader).is_some());
     }
 
-    /// Until when an answer should wait that names one of `leaders`, as long as metadata and the
+    /// Until when a response should wait that names one of `leaders`, as long as metadata and the
     /// connections stay as they are. `None`: it need not wait.
-    pub fn in_doubt(&self, leaders: impl Iterator<Item = NodeId>) -> Option<Instant> {
+    pub(crate) fn in_doubt(&self, leaders: impl Iterator<Item = NodeId>) -> Option<Instant> {
         self.in_doubt_at(Instant::now(), leaders)
     }
 
@@ -50,14 +50,14 @@ impl LostLeaders {
         mut leaders: impl Iterator<Item = NodeId>,
     ) -> Option<Instant> {
         let all = self.0.borrow();
-        // One that stays away is in question no longer, and costs no walk over the partitions.
+        // One that stays away is no longer suspected, and costs no walk over the partitions.
         if !all.values().any(|until| *until > now) {
             return None;
         }
         leaders.find_map(|leader| all.get(&leader).copied().filter(|until| *until > now))
     }
 
-    /// Tells of each change.
+    /// Signals each change.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<BTreeMap<NodeId, Instant>> {
         self.0.subscribe()
@@ -71,17 +71,17 @@ mod tests {
     #[test]
     fn a_leader_is_in_doubt_for_a_while_or_until_it_is_found() {
         let (all, now) = (LostLeaders::default(), Instant::now());
-        let asked = |at: Duration| all.in_doubt_at(now + at, [NodeId(1), NodeId(2)].into_iter());
-        assert_eq!(asked(Duration::ZERO), None);
+        let query = |at: Duration| all.in_doubt_at(now + at, [NodeId(1), NodeId(2)].into_iter());
+        assert_eq!(query(Duration::ZERO), None);
         all.lost_at(NodeId(2), now);
         all.lost_at(NodeId(3), now);
-        assert_eq!(asked(Duration::ZERO), Some(now + IN_DOUBT));
+        assert_eq!(query(Duration::ZERO), Some(now + IN_DOUBT));
         // That it cannot be reached is no news, and extends nothing.
         all.lost_at(NodeId(2), now + IN_DOUBT);
-        assert_eq!(asked(IN_DOUBT), None);
+        assert_eq!(query(IN_DOUBT), None);
         all.found(NodeId(2));
         all.lost_at(NodeId(2), now + IN_DOUBT);
-        assert_eq!(asked(IN_DOUBT), Some(now + 2 * IN_DOUBT));
+        assert_eq!(query(IN_DOUBT), Some(now + 2 * IN_DOUBT));
         assert_eq!(all.in_doubt_at(now, [NodeId(1)].into_iter()), None);
     }
 }

@@ -8,9 +8,10 @@
 //!    batches stay `Bytes`.
 //! 3. `replica/produce` locks the partition. `record/validate` checks the batch, a costly one in a
 //!    pool without the lock. `log/producers` checks for duplicates and sequence gaps.
-//! 4. `log/log/append` writes once, or holds back: a patched 16-byte prefix (base offset, length, leader epoch,
-//!    all outside the CRC), then the rest from the request's buffer. The lock is released. So far
-//!    everything runs in connection order, and for a small request in the turn that read it.
+//! 4. `log/log/append` writes once, or buffers: a patched 16-byte prefix (base offset, length,
+//!    leader epoch, all outside the CRC), then the rest from the request's buffer. The lock is
+//!    released. So far everything runs in connection order, and for a small request in the time
+//!    slice that read it.
 //! 5. acks=0 completes, and acks=1 if the broker has its lease (`replica/lease`) and is not handing
 //!    over (`replica/handover`). acks=all waits in `replica/waiters` for the high watermark, and in
 //!    durable mode for the flushed offset too.
@@ -27,7 +28,7 @@
 //!   cleaner and scrubber walk `LogDir::stored_logs`, not the table of replicas.
 //! - A clean stop syncs the file system twice instead of nine times per log
 //!   (`replica/close_driver`). If that fails, or there are few logs, each log syncs its own files.
-//! - A new leader answers librdkafka's sequence gap with a retriable error at first
+//! - A new leader responds to librdkafka's sequence gap with a retriable error at first
 //!   (`replica/partition/gaps`): it can skip a rejected batch when it moves to another broker, with
 //!   the same result. Other clients would spend their retries.
 
@@ -41,16 +42,17 @@ pub mod dirs;
 pub mod fetcher;
 mod flushes;
 pub mod handover;
+pub(crate) mod incarnation_gate;
 pub mod integrity;
 pub mod isolation;
 pub mod isr_driver;
-pub mod isr_queue;
+pub(crate) mod isr_queue;
 pub mod kept_markers_driver;
 pub mod late_txns_driver;
 pub mod lease;
 pub mod lease_driver;
-pub mod life;
-pub mod lost_driver;
+pub(crate) mod lost_driver;
+pub mod maintenance_driver;
 pub mod partition;
 mod partition_map;
 pub mod produce;
@@ -66,6 +68,5 @@ pub mod table;
 pub mod tiered;
 pub mod traffic;
 pub mod txn;
-pub mod upkeep_driver;
-pub mod waiters;
-pub mod wake_up;
+pub(crate) mod waiters;
+pub(crate) mod wake_up;

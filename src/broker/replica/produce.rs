@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 
 use super::{
-    partition::{Committed, Receipt, Refusal, lead::Producer},
+    partition::{ApiError, Committed, Receipt, lead::Producer},
     table::{Acks, ReplicaTable, Slot},
 };
 use crate::{
@@ -18,12 +18,12 @@ use crate::{
 };
 
 thread_local! {
-    /// Room to inflate in, one a thread: no batch allocates its own.
+    /// Decompression buffer, per thread: no batch allocates its own.
     static SCRATCH: RefCell<Scratch> = RefCell::default();
 }
 
 /// The result of a [`Validation`].
-pub type Verdict = Result<Validated, record::Refusal>;
+pub type Verdict = Result<Validated, record::BatchRejection>;
 
 /// The check of a batch that takes too long for a worker or a partition's lock.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl ReplicaTable {
     /// needs [`ReplicaTable::flush_all`].
     ///
     /// # Errors
-    /// What the client is told; nothing was written. `InvalidTxnState` if the batch would begin a
+    /// The client's error; nothing was written. `InvalidTxnState` if the batch would begin a
     /// transaction without the coordinator's verification.
     pub fn produce(
         &self,
@@ -64,13 +64,13 @@ impl ReplicaTable {
         (records, verdict): (&Bytes, Option<Verdict>),
         now: Now,
         flushes: &mut Vec<Arc<Slot>>,
-    ) -> Result<Produced, Refusal> {
+    ) -> Result<Produced, ApiError> {
         let done = self.append_produced(producer, slot, (records, verdict), now, flushes);
         if let Some(traffic) = &slot.traffic {
             match &done {
                 Ok(Produced::Appended(receipt, _)) => traffic.produced(records.len(), Ok(receipt)),
                 Ok(Produced::Deferred(_)) => {}
-                Err(refusal) => traffic.produced(records.len(), Err(refusal)),
+                Err(error) => traffic.produced(records.len(), Err(error)),
             }
         }
         done
@@ -83,7 +83,7 @@ impl ReplicaTable {
         (records, verdict): (&Bytes, Option<Verdict>),
         now: Now,
         flushes: &mut Vec<Arc<Slot>>,
-    ) -> Result<Produced, Refusal> {
+    ) -> Result<Produced, ApiError> {
         let mut partition = slot.lock_for_io()?;
         let context = partition.admit(producer, now)?;
 
@@ -125,21 +125,21 @@ fn validate_briefly(
     scratch: &mut Scratch,
 ) -> Option<Verdict> {
     const PLAIN_BYTES_MAX: usize = 2 << 20;
-    const INFLATED_BYTES_MAX: usize = 256 << 10;
+    const DECOMPRESSED_BYTES_MAX: usize = 256 << 10;
 
     let codec = BatchHeader::read(records).ok().and_then(|h| Codec::from_id(h.codec()).ok());
     let Some(codec) = codec.filter(|_| records.len() <= rules.batch_bytes_max) else {
         return Some(validate(records, rules, context, scratch));
     };
-    let bytes_max = if codec == Codec::None { PLAIN_BYTES_MAX } else { INFLATED_BYTES_MAX / 4 };
+    let bytes_max = if codec == Codec::None { PLAIN_BYTES_MAX } else { DECOMPRESSED_BYTES_MAX / 4 };
     if records.len() > bytes_max || rules.compression.is_some_and(|to| to.codec() != codec) {
         return None;
     }
 
     // The size of a compressed batch does not bound its content.
-    let inflated_bytes_max = rules.inflated_bytes_max.min(INFLATED_BYTES_MAX);
-    match validate(records, &Rules { inflated_bytes_max, ..*rules }, context, scratch) {
-        Err(refusal) if refusal.code == ErrorCode::MessageTooLarge => None,
+    let decompressed_bytes_max = rules.decompressed_bytes_max.min(DECOMPRESSED_BYTES_MAX);
+    match validate(records, &Rules { decompressed_bytes_max, ..*rules }, context, scratch) {
+        Err(error) if error.code == ErrorCode::MessageTooLarge => None,
         verdict => Some(verdict),
     }
 }

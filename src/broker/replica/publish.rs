@@ -7,10 +7,10 @@ use std::{
 
 use super::{
     fetcher::plan::Key,
+    maintenance_driver::write_recovery_points_in,
     partition::Partition,
     settings::{PartitionSettings, Writers},
     table::{ReplicaTable, Slot},
-    upkeep_driver::write_recovery_points_in,
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
@@ -65,11 +65,11 @@ impl ReplicaTable {
     ) -> Published {
         self.refresh_brokers(image.brokers());
         self.brokers.set_kept_markers(image.management().kept_markers());
-        let admitted = self.life.admit(self.node_id, image.brokers());
+        let admitted = self.incarnation_gate.admit(self.node_id, image.brokers());
         let mut published = Published::default();
         self.throttle_moves(image);
         self.publish_heads(delta, image);
-        self.shelve_deleted(delta, &mut published);
+        self.trash_deleted(delta, &mut published);
         // A recovered quorum may have forgotten an assignment.
         let decided = |reason| (!delta.crosses_recovery()).then_some(reason);
         let metadata_offset = image.position.offset;
@@ -122,7 +122,7 @@ impl ReplicaTable {
             self.follow_directory_moves(delta);
         }
         if delta.management_changed() || delta.created_topics().next().is_some() {
-            self.purge_shelves(image);
+            self.purge_trash(image);
         }
         published
     }
@@ -192,14 +192,14 @@ impl ReplicaTable {
         self.note_adding((diff.topic_id, diff.partition), new);
         if self.by_id(diff.topic_id, diff.partition).is_none() {
             let id = TopicPartition::new(Arc::clone(diff.topic), diff.partition);
-            let said = new.directory(self.node_id).unwrap_or_default();
+            let assigned_dir = new.directory(self.node_id).unwrap_or_default();
             let is_new = diff.old.is_none_or(|old| !old.has_replica(self.node_id));
             let key = (diff.topic_id, diff.partition);
             let is_new = self.postponed.lock().remove(&key).unwrap_or(is_new);
             let preferred = self.moves.take_preferred(&id);
-            let shelf = self.shelf_of(key);
-            published.restored_in.extend(shelf);
-            match shelf.or_else(|| self.dir_for(said, is_new, preferred)) {
+            let trash_dir = self.trash_dir_of(key);
+            published.restored_in.extend(trash_dir);
+            match trash_dir.or_else(|| self.dir_for(assigned_dir, is_new, preferred)) {
                 Some(dir) => {
                     if self.make(&id, diff.topic_id, dir, settings(diff.topic)).is_none() {
                         self.postponed.lock().insert(key, is_new);
@@ -212,7 +212,7 @@ impl ReplicaTable {
             }
         }
         let Some(slot) = self.by_id(diff.topic_id, diff.partition) else { return };
-        let leads = new.leader == Some(self.node_id) && self.life.may_lead();
+        let leads = new.leader == Some(self.node_id) && self.incarnation_gate.may_lead();
         let (now, mut registration) = (self.clock.now(), new.clone());
         // If this broker may not lead yet, nobody does until then.
         registration.leader.take_if(|leader| *leader == self.node_id && !leads);
@@ -264,8 +264,8 @@ impl ReplicaTable {
     }
 
     /// A leader's first steps: its followers may lag from the start, an election may have to be
-    /// confirmed, and in the durable mode what it has must get to the disk before it counts: tells
-    /// whether a flush is due.
+    /// confirmed, and in the durable mode what it has must get to the disk before it counts:
+    /// returns whether a flush is due.
     pub(super) fn look_after(&self, slot: &Arc<Slot>, partition: &mut Partition, now: Now) -> bool {
         if partition.begins_to_lag(now) {
             self.isr.watch(slot);
@@ -287,8 +287,8 @@ impl ReplicaTable {
         if !self.make_way(id, topic_id, dir, settings.writers)? {
             return Some(());
         }
-        if self.dirs()[dir].log_dir.is_shelved((topic_id, id.partition)) {
-            return self.unshelve(id, topic_id, dir, settings);
+        if self.dirs()[dir].log_dir.is_trashed((topic_id, id.partition)) {
+            return self.restore_from_trash(id, topic_id, dir, settings);
         }
         let log_dir = Arc::clone(&self.dirs()[dir].log_dir);
         let config = Arc::clone(&settings.log);
@@ -427,8 +427,8 @@ impl ReplicaTable {
     pub fn mirror(&self, leaders: &BTreeMap<Key, (NodeId, LeaderEpoch)>) -> Vec<Following> {
         let follow = |slot: Arc<Slot>| {
             let source = leaders.get(&(slot.topic_id, slot.partition)).copied();
-            let mirrored =
-                slot.update(move |partition| (partition.mirror(source), partition.asks(true)));
+            let mirrored = slot
+                .update(move |partition| (partition.mirror(source), partition.fetch_source(true)));
             let (anew, leader) =
                 mirrored.unwrap_or_else(|| (true, source.map(|(leader, _)| leader)));
             let leader_epoch = source.map_or(-1, |(_, epoch)| epoch);

@@ -3,8 +3,8 @@
 //! `SampledStat`). Synchronous but for the lock that each quota takes for a moment; nothing is done per
 //! record, and nothing at all while no limit is set. Uses `base`.
 //!
-//! What exceeds a limit is not refused but counted, and makes up for it later: a quota only tells
-//! that for now nothing more is to be read.
+//! What exceeds a limit is not rejected but counted, and makes up for it later: a quota only
+//! signals that for now nothing more is to be read.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -19,7 +19,7 @@ use crate::base::{Mono, NodeId, PartitionId};
 
 /// No limit: the default of the rates' keys.
 const UNLIMITED: u64 = i64::MAX as u64;
-/// The shortest and the longest time that somebody who is throttled is told to wait. The longest is
+/// The shortest and the longest time that somebody who is throttled has to wait. The longest is
 /// how late a raised limit may take effect.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
@@ -82,7 +82,7 @@ struct Sample {
 /// Bytes a second over a sliding window: the sum of some samples, over the time since the oldest
 /// began, or a sample's length if that is longer (`SimpleRate`).
 #[derive(Debug, Clone)]
-pub struct Rate {
+pub(crate) struct Rate {
     samples: VecDeque<Sample>,
     count: usize,
     length: Duration,
@@ -92,13 +92,13 @@ impl Rate {
     /// Nothing yet. `count` samples of `length` each are looked back on, at least one of a
     /// millisecond.
     #[must_use]
-    pub fn new(count: usize, length: Duration) -> Self {
+    pub(crate) fn new(count: usize, length: Duration) -> Self {
         let length = length.max(Duration::from_millis(1));
         Self { samples: VecDeque::new(), count: count.max(1), length }
     }
 
     /// Counts `bytes`.
-    pub fn record(&mut self, bytes: u64, now: Mono) {
+    pub(crate) fn record(&mut self, bytes: u64, now: Mono) {
         self.purge(now);
         match self.samples.back_mut().filter(|s| now.since(s.start) < self.length) {
             Some(sample) => {
@@ -130,13 +130,13 @@ impl Rate {
     }
 
     /// The rate in bytes a second.
-    pub fn measure(&mut self, now: Mono) -> f64 {
+    pub(crate) fn measure(&mut self, now: Mono) -> f64 {
         self.purge(now);
         self.sum() as f64 / self.elapsed(now).as_secs_f64()
     }
 
     /// How long nothing may be counted until the rate is no more than `bound`; zero if it is not.
-    pub fn excess(&mut self, bound: u64, now: Mono) -> Duration {
+    pub(crate) fn excess(&mut self, bound: u64, now: Mono) -> Duration {
         if self.measure(now) <= bound as f64 {
             return Duration::ZERO;
         }
@@ -179,7 +179,7 @@ impl Quota {
 
     /// Whether it has a limit.
     #[must_use]
-    pub fn is_limited(&self) -> bool {
+    pub(crate) fn is_limited(&self) -> bool {
         self.bound.load(Ordering::Relaxed) != UNLIMITED
     }
 
@@ -197,7 +197,7 @@ impl Quota {
 
     /// Whether more was counted than the limit allows.
     #[must_use]
-    pub fn is_exceeded(&self, now: Mono) -> bool {
+    pub(crate) fn is_exceeded(&self, now: Mono) -> bool {
         self.pause(now).is_some()
     }
 

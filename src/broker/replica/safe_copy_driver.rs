@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     integrity::{ReadBack, Scrubber},
-    partition::{Refusal, safe_copy::LogEnd},
+    partition::{ApiError, safe_copy::LogEnd},
     table::{ReplicaTable, Slot},
 };
 use crate::{
@@ -95,9 +95,10 @@ pub fn inspect(table: &ReplicaTable, replicas: &[SyncReplica]) -> Vec<Inspection
     let inspect = |replica: &SyncReplica| {
         let slot = table.by_id(replica.topic_id, replica.partition);
         let slot = slot.ok_or(ErrorCode::ReplicaNotAvailable);
-        let done = slot.map_err(Refusal::from).and_then(|s| compare(table, s, replica, &mut syncs));
-        done.unwrap_or_else(|refusal| Inspection {
-            result: SyncResult { error_code: refusal.code, ..SyncResult::default() },
+        let done =
+            slot.map_err(ApiError::from).and_then(|s| compare(table, s, replica, &mut syncs));
+        done.unwrap_or_else(|error| Inspection {
+            result: SyncResult { error_code: error.code, ..SyncResult::default() },
             sync: None,
         })
     };
@@ -114,7 +115,7 @@ fn compare(
     slot: Arc<Slot>,
     replica: &SyncReplica,
     syncs: &mut [Vec<(FlushTicket, FlushDone)>],
-) -> Result<Inspection, Refusal> {
+) -> Result<Inspection, ApiError> {
     let now = table.clock.now();
     let mut partition = slot.lock_for_io()?;
     let own = partition.log_end(now)?;

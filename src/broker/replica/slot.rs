@@ -1,5 +1,5 @@
-//! One replica of this broker behind its lock, which only this room takes: what others want of a
-//! partition they ask for here, and hold nothing afterwards.
+//! One replica of this broker behind its lock, which only this module takes: what others want of a
+//! partition they request here, and hold nothing afterwards.
 //!
 //! The holder may hang on a stalled disk. Code that also serves other directories therefore uses
 //! `lock_for_io`, `try_lock` or `update` instead of `lock`.
@@ -20,7 +20,7 @@ use futures::channel::oneshot;
 use super::{
     dirs::moves,
     partition::{
-        Committed, Isolation, Partition, Refusal, TimedOffset,
+        ApiError, Committed, Isolation, Partition, TimedOffset,
         timed::{Seek, Unread},
     },
     settings::Writers,
@@ -39,7 +39,7 @@ use crate::{
 const CROWDED_PAUSE: Duration = Duration::from_millis(2);
 
 /// An offset, and the signal that it has come far enough, if it has not.
-pub type Awaited = Result<(Offset, Option<oneshot::Receiver<Committed>>), Refusal>;
+pub type Awaited = Result<(Offset, Option<oneshot::Receiver<Committed>>), ApiError>;
 
 /// A change that waits for the lock.
 struct Update(Box<dyn FnOnce(&mut Partition) + Send>);
@@ -94,7 +94,7 @@ pub struct Usage {
 
 /// How a replica stands, without anything being read for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct ReplicaStatus {
     /// Offset of the first record.
     pub log_start: Offset,
     /// The same of the local segments, if the topic is tiered.
@@ -118,7 +118,7 @@ pub struct Led {
     pub replicas: usize,
     /// In sync, this one among them.
     pub in_sync: usize,
-    /// As `min.insync.replicas` asks for.
+    /// As `min.insync.replicas` requires.
     pub in_sync_min: usize,
 }
 
@@ -159,16 +159,16 @@ impl Slot {
     /// Locks the partition.
     #[cfg(not(any(test, feature = "sim")))]
     pub(super) fn lock(&self) -> MutexGuard<'_, Partition> {
-        self.held()
+        self.lock_unpoisoned()
     }
 
-    /// Locks the partition. Outside of this room only tests may.
+    /// Locks the partition. Outside of this module only tests may.
     #[cfg(any(test, feature = "sim"))]
     pub fn lock(&self) -> MutexGuard<'_, Partition> {
-        self.held()
+        self.lock_unpoisoned()
     }
 
-    fn held(&self) -> MutexGuard<'_, Partition> {
+    fn lock_unpoisoned(&self) -> MutexGuard<'_, Partition> {
         self.apply_deferred(blocking::lock(&self.state))
     }
 
@@ -310,7 +310,7 @@ impl Slot {
         self.lock().log.checkpoint_due()
     }
 
-    /// Tells everybody who waits for it that it is over.
+    /// Notifies all its waiters that it is over.
     pub fn dismiss(&self, code: ErrorCode) {
         if let Ok(mut partition) = self.try_lock() {
             partition.dismiss(code);
@@ -341,20 +341,20 @@ impl Slot {
 
     /// How it stands now.
     #[must_use]
-    pub fn standing(&self, now: Now) -> Standing {
-        Self::standing_of(self.lock(), now)
+    pub fn status(&self, now: Now) -> ReplicaStatus {
+        Self::status_of(self.lock(), now)
     }
 
-    /// As [`Slot::standing`]; `None` while the lock is held on a stalled disk.
+    /// As [`Slot::status`]; `None` while the lock is held on a stalled disk.
     #[must_use]
-    pub fn try_standing(&self, now: Now) -> Option<Standing> {
-        Some(Self::standing_of(self.try_lock().ok()?, now))
+    pub fn try_status(&self, now: Now) -> Option<ReplicaStatus> {
+        Some(Self::status_of(self.try_lock().ok()?, now))
     }
 
-    fn standing_of(mut partition: MutexGuard<'_, Partition>, now: Now) -> Standing {
+    fn status_of(mut partition: MutexGuard<'_, Partition>, now: Now) -> ReplicaStatus {
         let high_watermark = partition.high_watermark;
         let needed = partition.settings.min_insync_replicas;
-        Standing {
+        ReplicaStatus {
             log_start: partition.log_start(),
             local_start: partition.log.log_start_offset(),
             high_watermark,
@@ -374,7 +374,7 @@ impl Slot {
     ///
     /// # Errors
     /// `NotLeaderOrFollower`, `OffsetOutOfRange`, storage errors.
-    pub fn first_unread(&self, offset: Offset, now: Now) -> Result<TimedOffset, Refusal> {
+    pub(crate) fn first_unread(&self, offset: Offset, now: Now) -> Result<TimedOffset, ApiError> {
         Unread::run(offset, |from| {
             let mut partition = self.lock_led(-1)?;
             partition.check_leader(-1)?;
@@ -386,25 +386,26 @@ impl Slot {
         })
     }
 
-    /// What the log remembers of producers, each as `told` shows it.
+    /// What the log remembers of producers, each mapped by `reported`.
     ///
     /// # Errors
     /// Storage errors.
     pub fn producers<T>(
         &self,
         now: Now,
-        told: impl Fn(i64, &ProducerEntry) -> T,
-    ) -> Result<Vec<T>, Refusal> {
+        reported: impl Fn(i64, &ProducerEntry) -> T,
+    ) -> Result<Vec<T>, ApiError> {
         Ok(self
             .lock_for_io()?
             .log
             .producers(now)?
-            .map(|(id, producer)| told(id, producer))
+            .map(|(id, producer)| reported(id, producer))
             .collect())
     }
 
-    /// The offset that ListOffsets asks this leader for, in `leader_epoch` (-1: whichever it is
-    /// in). Waits for the disk where a record has to be looked for, but never with the lock held.
+    /// The offset that ListOffsets requests from this leader, in `leader_epoch` (-1: whichever it
+    /// is in). Waits for the disk where a record has to be looked for, but never with the lock
+    /// held.
     ///
     /// # Errors
     /// As `Partition::check_leader` and `Partition::offset_for`.
@@ -414,7 +415,7 @@ impl Slot {
         timestamp: i64,
         isolation: Isolation,
         now: Now,
-    ) -> Result<TimedOffset, Refusal> {
+    ) -> Result<TimedOffset, ApiError> {
         Seek::run(timestamp, isolation, |seek| {
             let mut partition = self.lock_for_io()?;
             partition.check_leader(leader_epoch)?;
@@ -422,13 +423,13 @@ impl Slot {
         })
     }
 
-    /// [`Slot::offset_for`] up to the log end, which a follower answers too.
+    /// [`Slot::offset_for`] up to the log end, which a follower serves too.
     pub(crate) fn local_offset_for(
         &self,
         leader_epoch: LeaderEpoch,
         timestamp: i64,
         now: Now,
-    ) -> Result<TimedOffset, Refusal> {
+    ) -> Result<TimedOffset, ApiError> {
         Seek::run(timestamp, Isolation::LogEnd, |seek| {
             let mut partition = self.lock_for_io()?;
             partition.check_replica(leader_epoch)?;
@@ -440,12 +441,12 @@ impl Slot {
     ///
     /// # Errors
     /// As there and `Partition::check_leader`.
-    pub fn epoch_end(
+    pub(crate) fn epoch_end(
         &self,
         leader_epoch: LeaderEpoch,
         epoch: LeaderEpoch,
         now: Now,
-    ) -> Result<(LeaderEpoch, Offset), Refusal> {
+    ) -> Result<(LeaderEpoch, Offset), ApiError> {
         let mut partition = self.lock_for_io()?;
         partition.check_leader(leader_epoch)?;
         partition.epoch_end(epoch, now)
@@ -472,7 +473,7 @@ impl Slot {
         from: Offset,
         max_bytes: usize,
         now: Now,
-    ) -> Result<(Vec<u8>, Offset), Refusal> {
+    ) -> Result<(Vec<u8>, Offset), ApiError> {
         let mut partition = self.lock_led(leader_epoch)?;
         let found = partition.read(from, max_bytes, true, Isolation::LogEnd, now)?;
         if found.len == 0 && partition.is_remote(from) {

@@ -2,10 +2,11 @@
 //!
 //! Each broker applies an election at its own pace. A former leader whose metadata is behind, for
 //! milliseconds or for as long as its metadata disk is full or frozen, would return end offsets
-//! below those that the new leader has committed. So a broker that is *in doubt* asks the other
-//! replicas who leads (`succession_driver`): before it responds to ListOffsets, and periodically
-//! while it lacks metadata that the controller has. A successor commits nothing before it knows its
-//! own epoch, so a query that is sent after a request has arrived finds every one that matters.
+//! below those that the new leader has committed. So a broker that is *in doubt* queries the other
+//! replicas for the leader (`succession_driver`): before it responds to ListOffsets, and
+//! periodically while it lacks metadata that the controller has. A successor commits nothing before
+//! it knows its own epoch, so a query that is sent after a request has arrived finds every one that
+//! matters.
 //!
 //! A broker is in doubt without a lease, as it may have been fenced. It is also in doubt once it
 //! has given the controller a reason for an election, which then does not wait for the lease.
@@ -55,12 +56,12 @@ pub(super) enum Cause {
 
 /// Whether an election may have happened although the lease is valid. A state machine.
 #[derive(Debug, Default)]
-pub(super) struct Doubt {
+pub(super) struct ElectionSuspicion {
     causes: AtomicU8,
     until: AtomicU64,
 }
 
-impl Doubt {
+impl ElectionSuspicion {
     /// To be called before the controller hears of a cause, and after that has ended.
     pub(super) fn set(&self, cause: Cause, applies: bool, now: Mono) {
         let bit = cause as u8;
@@ -86,7 +87,7 @@ pub(crate) struct Successor {
     pub(crate) epoch: LeaderEpoch,
 }
 
-/// A question for one broker. Its sender waits until this is dropped.
+/// A query for one broker. Its sender waits until this is dropped.
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) peer: NodeId,
@@ -99,7 +100,7 @@ pub(super) struct Check {
 /// The state of one broker.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
-    pub(super) doubt: Doubt,
+    pub(super) suspicion: ElectionSuspicion,
     /// The last lease that was granted waits for metadata.
     pub(super) awaits_metadata: AtomicBool,
     /// The driver takes them at once, and drops the urgent ones of a peer that is slow.
@@ -119,7 +120,9 @@ impl Succession {
 /// Whether a partition that this broker leads by its metadata may have another leader.
 pub(crate) fn is_in_doubt(table: &ReplicaTable) -> bool {
     let (brokers, now) = (&table.brokers, table.clock.now().mono);
-    !brokers.has_lease(now) || brokers.succession.doubt.lasts(now) || brokers.handovers.is_leaving()
+    !brokers.has_lease(now)
+        || brokers.succession.suspicion.lasts(now)
+        || brokers.handovers.is_leaving()
 }
 
 /// Has `peer` queried. The receiver completes, as cancelled, once the partitions for which it knows
@@ -149,17 +152,17 @@ pub(crate) fn successor(table: &ReplicaTable, key: Key, known: LeaderEpoch) -> O
     successors.get(&key).map(|(successor, _)| *successor).filter(|s| s.epoch > known)
 }
 
-/// What to ask each broker: the partitions of `slots` that this one leads, with their epochs.
-pub(super) fn questions(slots: &[Arc<Slot>]) -> BTreeMap<NodeId, Epochs> {
-    let mut questions: BTreeMap<NodeId, Epochs> = BTreeMap::new();
+/// The query for each broker: the partitions of `slots` that this one leads, with their epochs.
+pub(super) fn epoch_queries(slots: &[Arc<Slot>]) -> BTreeMap<NodeId, Epochs> {
+    let mut queries: BTreeMap<NodeId, Epochs> = BTreeMap::new();
     for slot in slots {
         let Ok(partition) = slot.try_lock() else { continue };
         let key = (slot.topic_id, slot.partition);
         for remote in partition.leader().into_iter().flat_map(|leader| leader.remotes()) {
-            questions.entry(remote.id).or_default().insert(key, partition.leader_epoch);
+            queries.entry(remote.id).or_default().insert(key, partition.leader_epoch);
         }
     }
-    questions
+    queries
 }
 
 /// Applies what another replica knows of a partition. Returns whether that has just ended this
@@ -242,7 +245,7 @@ mod tests {
     #[test]
     fn doubt_outlasts_its_last_cause_by_more_than_a_lease() {
         let at = |ms| Mono(0).after_ms(ms);
-        let doubt = Doubt::default();
+        let suspicion = ElectionSuspicion::default();
         let steps = [
             (Cause::Unfit, false, 0, false),
             (Cause::Unfit, true, 100, true),
@@ -254,8 +257,8 @@ mod tests {
             (Cause::Unfit, false, 7000, false),
         ];
         for (cause, applies, ms, lasts) in steps {
-            doubt.set(cause, applies, at(ms));
-            assert_eq!(doubt.lasts(at(ms)), lasts, "at {ms} ms");
+            suspicion.set(cause, applies, at(ms));
+            assert_eq!(suspicion.lasts(at(ms)), lasts, "at {ms} ms");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Asks other replicas who leads this broker's partitions: see `replica/succession`.
+//! Queries other replicas for the leaders of this broker's partitions: see `replica/succession`.
 //!
 //! The query is a follower's Fetch in this leader's own epoch. No other broker leads in that epoch,
 //! so each rejects it at once, and names the leader that it knows (KIP-951). Older versions and
@@ -78,8 +78,8 @@ async fn sweep(table: Arc<ReplicaTable>) {
 
         let began = Instant::now();
         if is_behind(&table) {
-            let questions = blocking::call(|| succession::questions(&table.all()));
-            join_all(questions.into_iter().map(|(peer, all)| sweep_peer(&table, peer, all))).await;
+            let queries = blocking::call(|| succession::epoch_queries(&table.all()));
+            join_all(queries.into_iter().map(|(peer, all)| sweep_peer(&table, peer, all))).await;
         }
         pause = (began.elapsed() * SWEEP_PAUSE_FACTOR).clamp(SWEEP_PAUSE_MIN, SWEEP_PAUSE_MAX);
     }
@@ -230,11 +230,15 @@ async fn connect(driver: &HandoverDriver, peer: NodeId) -> Result<PeerClient, St
 fn request(driver: &HandoverDriver, epochs: &Epochs) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for (&(topic_id, partition), &current_leader_epoch) in epochs {
-        let asked = FetchPartition { partition, current_leader_epoch, ..Default::default() };
+        let requested = FetchPartition { partition, current_leader_epoch, ..Default::default() };
         match topics.last_mut() {
-            Some(last) if last.topic_id == topic_id => last.partitions.push(asked),
+            Some(last) if last.topic_id == topic_id => last.partitions.push(requested),
             _ => {
-                topics.push(FetchTopic { topic_id, partitions: vec![asked], ..Default::default() });
+                topics.push(FetchTopic {
+                    topic_id,
+                    partitions: vec![requested],
+                    ..Default::default()
+                });
             }
         }
     }

@@ -17,9 +17,9 @@ pub use super::slot::Slot;
 use super::{
     brokers::Brokers,
     dirs::{DirChoice, moves::Moves},
+    incarnation_gate::IncarnationGate,
     isr_queue::IsrQueue,
-    life::Life,
-    partition::{Partition, Refusal, Served, lead::FollowerRead},
+    partition::{ApiError, Partition, Served, lead::FollowerRead},
     partition_map::PartitionMap,
     quota::Quotas,
     read::shards::SessionShards,
@@ -75,10 +75,10 @@ pub enum TopicRef<'a> {
     Name(&'a str),
 }
 
-/// What acks ask to wait for.
+/// What `acks` waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
-    /// 0: nothing is answered.
+    /// 0: no response.
     None,
     /// 1: the leader has it; in the durable mode on disk.
     Leader,
@@ -89,7 +89,7 @@ pub enum Acks {
 impl Acks {
     /// The meaning of the number; `None` for any but -1, 0 and 1.
     #[must_use]
-    pub fn from_wire(acks: i16) -> Option<Self> {
+    pub(crate) fn from_wire(acks: i16) -> Option<Self> {
         match acks {
             0 => Some(Self::None),
             1 => Some(Self::Leader),
@@ -161,7 +161,7 @@ pub struct ReplicaTable {
     /// How far the start is with the logs.
     pub recovery: Recovery,
     /// Whether partitions may be led yet.
-    pub life: Life,
+    pub incarnation_gate: IncarnationGate,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// Random bytes.
@@ -169,7 +169,7 @@ pub struct ReplicaTable {
 }
 
 impl ReplicaTable {
-    /// An empty table over `dirs`, with room for `sessions_max` fetch sessions.
+    /// An empty table over `dirs`, with capacity for `sessions_max` fetch sessions.
     #[must_use]
     pub fn new(
         node_id: NodeId,
@@ -195,7 +195,7 @@ impl ReplicaTable {
             replication: Replication::default(),
             gone: Traffic::default(),
             recovery: Recovery::default(),
-            life: Life::default(),
+            incarnation_gate: IncarnationGate::default(),
             clock,
             entropy,
         }
@@ -219,10 +219,10 @@ impl ReplicaTable {
     /// To be called before logs are deleted whose partitions still exist. If one is assigned back,
     /// a start after a crash must not take it for lost.
     pub(super) fn drop_from_manifest(&self, dir: usize, logs: BTreeSet<TopicPartition>) {
-        let (turn, log_dir) =
+        let (mutex, log_dir) =
             (Arc::clone(&self.checkpointing[dir]), Arc::clone(&self.log_dirs[dir]));
         let done = self.log_dirs[dir].run(move || {
-            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = mutex.lock().unwrap_or_else(PoisonError::into_inner);
             Manifest::forget(&log_dir, &logs)
         });
         if let Some(Err(e)) = done {
@@ -313,7 +313,7 @@ impl ReplicaTable {
 
     /// The replicas that have files in one directory, by topic id and partition.
     #[must_use]
-    pub fn stored_in(&self, dir: usize) -> Vec<Arc<Slot>> {
+    pub(crate) fn stored_in(&self, dir: usize) -> Vec<Arc<Slot>> {
         let logs = self.log_dirs[dir].stored_logs();
         let slots = logs.iter().filter_map(|tp| self.by_name(&tp.topic, tp.partition));
         let mut slots: Vec<_> = slots.filter(|slot| slot.dir() == dir).collect();
@@ -384,8 +384,8 @@ impl ReplicaTable {
         (self.gone.counted(), by_topic.collect())
     }
 
-    /// Serves a follower's fetch of one partition; with `first` the fetch is new and tells how far
-    /// the follower is, else it has waited.
+    /// Serves a follower's fetch of one partition; with `first` the fetch is new and reports how
+    /// far the follower is, else it has waited.
     ///
     /// # Errors
     /// As [`Partition::fetch_as_follower`].
@@ -396,7 +396,7 @@ impl ReplicaTable {
         read: &FollowerRead,
         first: bool,
         now: Now,
-    ) -> Result<Served, Refusal> {
+    ) -> Result<Served, ApiError> {
         let served = partition.read_as_follower(read, now)?;
         if first { self.note_fetch(slot, partition, read, served, now) } else { Ok(served) }
     }
@@ -409,7 +409,7 @@ impl ReplicaTable {
         read: &FollowerRead,
         served: Served,
         now: Now,
-    ) -> Result<Served, Refusal> {
+    ) -> Result<Served, ApiError> {
         let found = partition.note_fetch(read, served, now)?;
         if partition.wants_proposal(now) {
             self.isr.propose(slot);
@@ -419,7 +419,7 @@ impl ReplicaTable {
 
     /// Takes over which brokers are active. Where that changed, every partition that is led here is
     /// looked at: a follower may join its ISR, or the high watermark need not wait for one.
-    pub fn refresh_brokers(&self, brokers: &metadata::brokers::Brokers) {
+    pub(crate) fn refresh_brokers(&self, brokers: &metadata::brokers::Brokers) {
         if !self.brokers.refresh(brokers) {
             return;
         }

@@ -1,6 +1,6 @@
 //! What clients write to the topics that are led here, and read from them: numbers that only grow. They
-//! are counted only where somebody may ask for them ([`ReplicaTable::count_traffic`]), one set for each
-//! topic; what a topic had is not forgotten in the sum of all when it goes.
+//! are counted only where somebody may query them ([`ReplicaTable::count_traffic`]), one set for
+//! each topic; what a topic had is not forgotten in the sum of all when it goes.
 
 use std::sync::{
     Arc,
@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 use super::{
-    partition::{Receipt, Refusal},
+    partition::{ApiError, Receipt},
     table::ReplicaTable,
 };
 use crate::base::ErrorCode;
@@ -68,7 +68,7 @@ counters! {
 
 impl Traffic {
     /// A producer sent `bytes`; `done` came of it.
-    pub(super) fn produced(&self, bytes: usize, done: Result<&Receipt, &Refusal>) {
+    pub(super) fn produced(&self, bytes: usize, done: Result<&Receipt, &ApiError>) {
         self.produces.fetch_add(1, Relaxed);
         match done {
             Ok(receipt) => {
@@ -77,7 +77,7 @@ impl Traffic {
                 self.bytes_in.fetch_add(wide(bytes), Relaxed);
             }
             // Every change of leader causes these, and Kafka does not count them either.
-            Err(refusal) if refusal.code == ErrorCode::NotLeaderOrFollower => {}
+            Err(error) if error.code == ErrorCode::NotLeaderOrFollower => {}
             Err(_) => _ = self.refused.fetch_add(1, Relaxed),
         }
     }
@@ -87,10 +87,10 @@ impl Traffic {
         self.fetches.fetch_add(1, Relaxed);
     }
 
-    /// A read of a partition ended with `refusal`. Kafka counts only unexpected errors
+    /// A read of a partition ended with `error`. Kafka counts only unexpected errors
     /// (`ReplicaManager.readFromLog`): none of leadership, of offsets or of offline directories.
-    pub(super) fn fetch_failed(&self, refusal: &Refusal) {
-        if matches!(refusal.code, ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) {
+    pub(super) fn fetch_failed(&self, error: &ApiError) {
+        if matches!(error.code, ErrorCode::CorruptMessage | ErrorCode::UnknownServerError) {
             self.failed_fetches.fetch_add(1, Relaxed);
         }
     }

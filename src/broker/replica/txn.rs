@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::channel::oneshot;
 
 use super::{
-    partition::{Committed, Partition, Refusal},
+    partition::{ApiError, Committed, Partition},
     table::{ReplicaTable, Slot},
 };
 pub use crate::log::{Origin, VerificationGuard, producers::TxnDecision};
@@ -17,9 +17,9 @@ use crate::{
 
 impl Partition {
     /// A producer (id and epoch) wants to write into its transaction, or a group coordinator for
-    /// it: `Some` if the transaction's coordinator must be asked first, and then the batch comes
-    /// with it; `None` if the transaction is open here, or nobody is to be asked. `sequence` is
-    /// that of the first record, -1 for a group; `bumps_epoch` tells of a client that takes a new
+    /// it: `Some` if the transaction's coordinator must be queried first, and then the batch comes
+    /// with it; `None` if the transaction is open here, or no query is needed. `sequence` is
+    /// that of the first record, -1 for a group; `bumps_epoch` marks a client that takes a new
     /// epoch for each transaction: others are verified only where the topic's settings say so.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl Partition {
         sequence: i32,
         bumps_epoch: bool,
         now: Now,
-    ) -> Result<Option<VerificationGuard>, Refusal> {
+    ) -> Result<Option<VerificationGuard>, ApiError> {
         if !bumps_epoch && !self.settings.log.verify_transactions {
             return Ok(None);
         }
@@ -54,7 +54,7 @@ impl Slot {
         sequence: i32,
         bumps_epoch: bool,
         now: Now,
-    ) -> Result<Option<VerificationGuard>, Refusal> {
+    ) -> Result<Option<VerificationGuard>, ApiError> {
         self.lock_for_io()?.begin_verification(producer, sequence, bumps_epoch, now)
     }
 
@@ -63,7 +63,7 @@ impl Slot {
         &self,
         (id, epoch): (i64, i16),
         now: Now,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, ApiError> {
         let mut partition = self.lock_for_io()?;
         partition.check_leader(-1)?;
         partition.write_kept_markers(now)?;
@@ -75,7 +75,7 @@ impl Slot {
     ///
     /// # Errors
     /// `NotLeaderOrFollower`, storage errors.
-    pub fn lacks_marker(&self, decision: TxnDecision, now: Now) -> Result<bool, Refusal> {
+    pub fn lacks_marker(&self, decision: TxnDecision, now: Now) -> Result<bool, ApiError> {
         let mut partition = self.lock_for_io()?;
         partition.check_leader(-1)?;
         partition.write_kept_markers(now)?;
@@ -88,7 +88,7 @@ impl ReplicaTable {
     /// `leader_epoch` if one is given. Returns the last offset and the high watermark.
     ///
     /// # Errors
-    /// As a producer would be told. If the directory stalls meanwhile, the batch may still be
+    /// Those that a producer would get. If the directory stalls meanwhile, the batch may still be
     /// appended before the stall ends.
     pub fn append_from(
         &self,
@@ -96,7 +96,7 @@ impl ReplicaTable {
         batch: &Validated,
         leader_epoch: Option<LeaderEpoch>,
         origin: Origin,
-    ) -> Result<(Offset, Offset), Refusal> {
+    ) -> Result<(Offset, Offset), ApiError> {
         let now = self.clock.now();
         let (owned, batch) = (Arc::clone(slot), batch.clone());
         let append = move || {
@@ -104,7 +104,7 @@ impl ReplicaTable {
             let epoch = leader_epoch.unwrap_or_else(|| partition.leader_epoch());
             let last = partition.append_own(&batch, epoch, origin, now)?.last_offset;
             let (due, lags) = (partition.flush_due(now), partition.begins_to_lag(now));
-            Ok::<_, Refusal>((last, partition.high_watermark(), due, lags))
+            Ok::<_, ApiError>((last, partition.high_watermark(), due, lags))
         };
         // A connection can be replaced if it hangs. Coordinator timers and the publisher cannot.
         let appended = match Replaceable::current() {
@@ -133,7 +133,7 @@ impl ReplicaTable {
         slot: &Arc<Slot>,
         marker: &Validated,
         transaction_version: i16,
-    ) -> Result<Option<oneshot::Receiver<Committed>>, Refusal> {
+    ) -> Result<Option<oneshot::Receiver<Committed>>, ApiError> {
         let origin = Origin::Marker { transaction_version };
         let (last, high_watermark) = self.append_from(slot, marker, None, origin)?;
         if high_watermark > last {

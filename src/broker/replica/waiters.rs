@@ -11,7 +11,7 @@ const SWEEP_MIN: usize = 32;
 /// Waiters ordered by the offset they wait for. One word until somebody waits: a broker may have a
 /// million partitions that are never written.
 #[derive(Debug)]
-pub struct Waiters<T>(Option<Box<Queue<T>>>);
+pub(crate) struct Waiters<T>(Option<Box<Queue<T>>>);
 
 #[derive(Debug)]
 struct Queue<T> {
@@ -27,8 +27,8 @@ impl<T> Default for Waiters<T> {
 }
 
 impl<T> Waiters<T> {
-    /// Parks `waiter` until [`Waiters::reached`] is told of `offset` or one beyond.
-    pub fn park(&mut self, offset: Offset, waiter: T) {
+    /// Parks `waiter` until [`Waiters::reached`] is called with `offset` or one beyond.
+    pub(crate) fn park(&mut self, offset: Offset, waiter: T) {
         let empty = || Box::new(Queue { sweep_at: SWEEP_MIN, parked: VecDeque::new() });
         let parked = &mut self.0.get_or_insert_with(empty).parked;
         // Appends come in order of their offsets, so this is nearly always the end.
@@ -37,7 +37,7 @@ impl<T> Waiters<T> {
     }
 
     /// Takes out all who wait for `offset` or one before it, in order of their offsets.
-    pub fn reached(&mut self, offset: Offset) -> Vec<T> {
+    pub(crate) fn reached(&mut self, offset: Offset) -> Vec<T> {
         std::iter::from_fn(|| self.next_reached(offset)).collect()
     }
 
@@ -52,13 +52,13 @@ impl<T> Waiters<T> {
     }
 
     /// Takes out everybody: the partition is lost to this broker.
-    pub fn all(&mut self) -> Vec<T> {
+    pub(crate) fn all(&mut self) -> Vec<T> {
         self.0.take().into_iter().flat_map(|queue| queue.parked).map(|(_, waiter)| waiter).collect()
     }
 
     /// Takes out those for whom `gone` holds, as their clients left: whenever the number of waiters
     /// has doubled since, so that it costs nothing in the long run.
-    pub fn make_room(&mut self, mut gone: impl FnMut(&T) -> bool) {
+    pub(crate) fn make_room(&mut self, mut gone: impl FnMut(&T) -> bool) {
         if let Some(queue) = self.0.as_mut().filter(|queue| queue.parked.len() >= queue.sweep_at) {
             queue.parked.retain(|(_, waiter)| !gone(waiter));
             queue.sweep_at = queue.parked.len().saturating_mul(2).max(SWEEP_MIN);
@@ -67,13 +67,13 @@ impl<T> Waiters<T> {
 
     /// Waiters parked.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.as_ref().map_or(0, |queue| queue.parked.len())
     }
 
     /// Whether nobody waits.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }

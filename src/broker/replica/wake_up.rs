@@ -1,6 +1,6 @@
-//! How a waiting fetch is woken: partitions in which it found nothing tell its wake-up when there may be
-//! something. A wake-up belongs to a fetch session and outlives its requests, so that each looks only
-//! at what told it, however many partitions the session has.
+//! How a waiting fetch is woken: partitions in which it found nothing notify its wake-up when there
+//! may be something. A wake-up belongs to a fetch session and outlives its requests, so that each
+//! looks only at what notified it, however many partitions the session has.
 //!
 //! While records flow to a follower, high watermarks travel with the next records of their partition,
 //! or after [`POSTPONED_MAX`]. An entry of their own would double the partitions in each response.
@@ -20,7 +20,7 @@ use crate::base::{Mono, wake::Signal};
 const POSTPONED_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
-struct News {
+struct Notifications {
     ids: Vec<u64>,
     urgent: bool,
     /// Partitions of which only the high watermark is new.
@@ -28,92 +28,92 @@ struct News {
     postponed_since: Option<Mono>,
 }
 
-/// What partitions tell one fetch session, or one fetch without a session.
+/// Partitions' notifications for one fetch session, or for one fetch without a session.
 #[derive(Debug, Default)]
 pub struct WakeUp {
-    news: Mutex<News>,
+    notifications: Mutex<Notifications>,
     request: AtomicU64,
     waker: Signal,
 }
 
 impl WakeUp {
-    /// A wake-up that nobody has told anything.
+    /// A wake-up without notifications.
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::new(Self::default())
     }
 
-    fn news(&self) -> MutexGuard<'_, News> {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn notifications(&self) -> MutexGuard<'_, Notifications> {
+        self.notifications.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A response with records leaves. Returns whether it may omit partitions without any, which
     /// then go to [`WakeUp::note_raised`].
     pub(super) fn postpone_high_watermarks(&self, now: Mono) -> bool {
-        let mut news = self.news();
+        let mut notifications = self.notifications();
         // The response that begins a period has all that the last one postponed.
-        let was_postponing = news.postponed_since.is_some();
-        if now.since(*news.postponed_since.get_or_insert(now)) >= POSTPONED_MAX {
-            news.postponed_since = None;
+        let was_postponing = notifications.postponed_since.is_some();
+        if now.since(*notifications.postponed_since.get_or_insert(now)) >= POSTPONED_MAX {
+            notifications.postponed_since = None;
         }
         was_postponing
     }
 
     /// The next [`WakeUp::take`] returns the postponed partitions too.
     pub(super) fn release_high_watermarks(&self) {
-        self.news().postponed_since = None;
+        self.notifications().postponed_since = None;
     }
 
     pub(super) fn note_raised(&self, id: u64) {
-        self.news().raised.push(id);
+        self.notifications().raised.push(id);
     }
 
-    fn tell(&self, id: u64, urgent: bool, noted: bool) {
-        let mut news = self.news();
+    fn notify(&self, id: u64, urgent: bool, noted: bool) {
+        let mut notifications = self.notifications();
         if !noted {
-            news.ids.push(id);
+            notifications.ids.push(id);
         }
-        news.urgent |= urgent;
-        drop(news);
+        notifications.urgent |= urgent;
+        drop(notifications);
         if urgent {
             self.waker.wake();
         }
     }
 
-    /// Takes the ids of the partitions that told it something since the last time.
+    /// Takes the ids of the partitions that notified it since the last time.
     pub fn take(&self) -> Vec<u64> {
-        let mut news = self.news();
-        news.urgent = false;
+        let mut notifications = self.notifications();
+        notifications.urgent = false;
         // A copy, so that the list keeps its capacity.
-        let mut ids = news.ids.clone();
-        news.ids.clear();
-        if news.postponed_since.is_none() {
-            ids.append(&mut news.raised);
+        let mut ids = notifications.ids.clone();
+        notifications.ids.clear();
+        if notifications.postponed_since.is_none() {
+            ids.append(&mut notifications.raised);
         }
         ids
     }
 
-    /// A new request of the session begins: one that still waits is woken, and is to be answered.
+    /// A new request of the session begins: one that still waits is woken, and must respond.
     /// Returns the number to wait with.
-    pub fn begin_request(&self) -> u64 {
+    pub(crate) fn begin_request(&self) -> u64 {
         let request = self.request.fetch_add(1, Ordering::AcqRel) + 1;
         self.waker.wake();
         request
     }
 
     /// Whether a later request of the session has begun.
-    pub fn is_superseded(&self, request: u64) -> bool {
+    pub(crate) fn is_superseded(&self, request: u64) -> bool {
         self.request.load(Ordering::Acquire) != request
     }
 
     /// Ready when there is something to read, or `request` is superseded.
-    pub fn poll_woken(&self, request: u64, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_woken(&self, request: u64, cx: &mut Context<'_>) -> Poll<()> {
         // A superseded request must leave the waker to the one that followed.
         if self.is_superseded(request) {
             return Poll::Ready(());
         }
         self.waker.register(cx.waker());
-        let loud = self.news().urgent;
+        let loud = self.notifications().urgent;
         if loud || self.is_superseded(request) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
@@ -122,7 +122,7 @@ impl WakeUp {
 struct Listener {
     wake_up: Weak<WakeUp>,
     id: u64,
-    /// It has told, but nobody has looked yet.
+    /// It has notified, but nobody has checked yet.
     noted: bool,
     /// The same for a high watermark.
     raised: bool,
@@ -130,21 +130,21 @@ struct Listener {
 
 /// The fetches that listen to one partition.
 #[derive(Debug, Default)]
-pub struct Listeners(Vec<Listener>);
+pub(crate) struct Listeners(Vec<Listener>);
 
 impl Listeners {
-    /// Has `wake_up` told of `id` at the next news. Fetches that are gone make room.
-    pub fn add(&mut self, wake_up: &Arc<WakeUp>, id: u64) {
+    /// Notifies `wake_up` of `id` at the next change. Fetches that are gone are dropped.
+    pub(crate) fn add(&mut self, wake_up: &Arc<WakeUp>, id: u64) {
         let new = Arc::downgrade(wake_up);
         self.0.retain(|l| !l.wake_up.ptr_eq(&new) && l.wake_up.strong_count() > 0);
         self.0.push(Listener { wake_up: new, id, noted: false, raised: false });
     }
 
     /// There is something to read: wakes all that listen, once.
-    pub fn wake(&mut self) {
+    pub(crate) fn wake(&mut self) {
         for listener in self.0.drain(..) {
             if let Some(wake_up) = listener.wake_up.upgrade() {
-                wake_up.tell(listener.id, true, listener.noted);
+                wake_up.notify(listener.id, true, listener.noted);
             }
         }
     }
@@ -159,12 +159,12 @@ impl Listeners {
         }
     }
 
-    /// There is something to tell, but nothing that is worth an answer of its own.
-    pub fn note(&mut self) {
+    /// There is something to report, but nothing that is worth a response of its own.
+    pub(crate) fn note(&mut self) {
         for listener in self.0.iter_mut().filter(|l| !l.noted) {
             listener.noted = true;
             if let Some(wake_up) = listener.wake_up.upgrade() {
-                wake_up.tell(listener.id, false, false);
+                wake_up.notify(listener.id, false, false);
             }
         }
     }

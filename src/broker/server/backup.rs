@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     backup::{
-        Host, Limits, OFFSETS_TOPIC, Offsets, SHARE_STATE_TOPIC, Service, Settings, StopTerms,
+        Host, Limits, OFFSETS_TOPIC, Offsets, SHARE_STATE_TOPIC, Service, Settings, StopOptions,
     },
     base::{ErrorCode, LeaderEpoch, Mono, NodeId, PartitionId, Uuid, blocking::Mutex},
     config::tier::TierKeys,
@@ -31,7 +31,7 @@ use crate::{
         controller::submit_request::Command,
         tier::{Backup, Config},
     },
-    replica::tiered::driver::is_janitor,
+    replica::tiered::driver::runs_cleanup,
     tier::{
         Tier,
         backup_driver::{backup_of, inherited_retention, stamped},
@@ -91,12 +91,12 @@ pub async fn write_last(broker: &Broker, is_forced: bool) {
     let Some(service) = Service::of(&broker.replicas) else { return };
     let Some(tier) = broker.replicas.tiered.tier.get() else { return };
     let wait_ms = u64::try_from(broker.settings.cluster.controlled_shutdown_wait_ms).unwrap_or(0);
-    let terms = StopTerms {
+    let opts = StopOptions {
         is_forced,
         wait_max: Duration::from_millis(wait_ms),
         watch: broker.tier_keeper(tier).restart_wait(),
     };
-    Box::pin(service.write_last(terms)).await;
+    Box::pin(service.write_last(opts)).await;
 }
 
 pub(super) async fn respond(broker: &Broker, request: TierRequest) -> Result<Bytes, String> {
@@ -123,7 +123,7 @@ pub(super) async fn status_for(broker: &Broker, caller: &Caller, request: &TierR
     let polled = <[u8; 8]>::try_from(&request.backup[..]).ok().map(u64::from_be_bytes);
     // A probe that writes is followed by one that reads.
     let probes = request.action == action::PROBE && !request.execute;
-    if polled.is_some() || (probes && is_janitor(&image, broker.node_id)) {
+    if polled.is_some() || (probes && runs_cleanup(&image, broker.node_id)) {
         let number = service.request_check(polled);
         match timeout(CHECK_WAIT, service.await_check(number)).await {
             Ok(findings) => {
@@ -359,7 +359,7 @@ impl Host for OfBroker {
         let broker = Arc::clone(&self.broker);
         let (mut group_shards, mut share_shards) =
             (broker.groups.served(), broker.share_states.served());
-        let (standing, started) = (broker.groups.standing(), broker.share_states.start_offsets());
+        let (status, started) = (broker.groups.status(), broker.share_states.start_offsets());
         let (groups_after, shares_after) = (broker.groups.served(), broker.share_states.served());
         group_shards.retain(|shard| groups_after.contains(shard));
         share_shards.retain(|shard| shares_after.contains(shard));
@@ -367,7 +367,7 @@ impl Host for OfBroker {
         let groups = move || {
             let image = broker.image();
             let mut all = BTreeMap::<(bool, Arc<str>, PartitionId), Vec<Commit>>::new();
-            for group in standing {
+            for group in status {
                 let key =
                     (false, Arc::clone(&group.group), broker.groups.partition_of(&group.group));
                 all.entry(key).or_default().extend(group.saved(&image));

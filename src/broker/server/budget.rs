@@ -80,7 +80,7 @@ impl<'a> Tally<'a> {
             return Ok(());
         }
         if self.rejected == 0 {
-            RESPONSES.note_refusal();
+            RESPONSES.note_rejection();
             tracing::warn!(
                 host = %self.caller.host,
                 "Rejected part of a request: large responses exceed {KEY}"
@@ -130,8 +130,8 @@ pub(super) fn distinct_topics(mut request: MetadataRequest) -> MetadataRequest {
 
 /// Counts the large pieces of an encoded response until they are dropped.
 pub(super) fn hold(chunks: &mut [Chunk]) {
-    struct Held(Bytes, #[expect(dead_code, reason = "held for its drop")] Charge);
-    impl AsRef<[u8]> for Held {
+    struct ChargedBytes(Bytes, #[expect(dead_code, reason = "held for its drop")] Charge);
+    impl AsRef<[u8]> for ChargedBytes {
         fn as_ref(&self) -> &[u8] {
             &self.0
         }
@@ -144,7 +144,7 @@ pub(super) fn hold(chunks: &mut [Chunk]) {
         if bytes.len() > FREE_BYTES {
             let mut charge = Charge::default();
             charge.add(bytes.len());
-            *bytes = Bytes::from_owner(Held(std::mem::take(bytes), charge));
+            *bytes = Bytes::from_owner(ChargedBytes(std::mem::take(bytes), charge));
         }
     }
 }

@@ -30,8 +30,8 @@ use crate::{
         integrity::MetadataScrubber,
         issuers::Issuers,
         producer_ids::ProducerIds,
+        producer_queues::ProducerQueues,
         throttle::Allowance,
-        turns::Turns,
         txn_verifier::Verifier,
     },
     share::SharePartitions,
@@ -56,8 +56,8 @@ pub struct NodeAddress {
     pub(crate) fenced: bool,
 }
 
-/// What the APIs work with that brokers and controllers both serve. A broker answers from its
-/// published image and forwards commands; a controller answers from its own image, and carries
+/// What the APIs work with that brokers and controllers both serve. A broker responds from its
+/// published image and forwards commands; a controller responds from its own image, and carries
 /// commands out if it is the active one.
 pub trait Admin: std::fmt::Debug + Send + Sync {
     /// Which of the two it is.
@@ -68,7 +68,7 @@ pub trait Admin: std::fmt::Debug + Send + Sync {
     fn cluster_id(&self) -> &str;
     /// The static configuration.
     fn settings(&self) -> &ServerConfig;
-    /// The image that requests are answered from.
+    /// The image that requests are served from.
     fn image(&self) -> Arc<Image>;
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
@@ -76,7 +76,7 @@ pub trait Admin: std::fmt::Debug + Send + Sync {
     fn issuers(&self) -> &Issuers;
     /// The nodes of this one's role, as `listener` shows them.
     fn nodes(&self, listener: &str) -> Vec<NodeAddress>;
-    /// The node that clients are told to send to what is for the controller; -1 if there is none.
+    /// The node advertised to clients as the controller; -1 if there is none.
     fn controller_for_clients(&self) -> i32;
     /// The highest epoch of the quorum that this node knows of.
     fn quorum_epoch(&self) -> i32;
@@ -91,7 +91,7 @@ pub trait Admin: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// As those of [`Admin::submit`]: the image may be behind.
     fn catch_up(&self, timeout_ms: i32) -> BoxFuture<'_, Result<(), Failure>> {
-        // A command that changes nothing is answered with the controller's own position.
+        // A command that changes nothing returns the controller's own position.
         let nothing = Command::DeleteTopics(DeleteTopics::default());
         let done = self.submit(nothing, timeout_ms);
         Box::pin(async move { done.await.map(|_| ()) })
@@ -133,7 +133,7 @@ pub struct Broker {
     pub scrubber: Arc<Scrubber>,
     /// Scrubs this node's metadata directory.
     pub metadata_scrubber: Arc<MetadataScrubber>,
-    /// The image that requests are answered from: the last that was published whole.
+    /// The image that requests are served from: the last that was published whole.
     pub image: ArcSwap<Image>,
     /// Offset of the last metadata record in `image`.
     pub published: Arc<watch::Sender<i64>>,
@@ -155,10 +155,10 @@ pub struct Broker {
     pub share: SharePartitions,
     /// Ids for producers.
     pub producer_ids: ProducerIds,
-    /// What the coordinators of transactions are asked.
+    /// Requests to the transaction coordinators.
     pub verifier: Verifier,
-    /// The order of requests that wait for an answer to that.
-    pub turns: Turns,
+    /// The order of requests that wait for their responses.
+    pub producer_queues: ProducerQueues,
     /// Checks records for topics with schema validation.
     pub schemas: OnceLock<Box<dyn SchemaValidator>>,
     /// Metrics that clients send of themselves.
@@ -172,7 +172,7 @@ pub struct Broker {
     /// How many clients there are and may be.
     pub connections: Arc<ConnectionQuota>,
     /// Changes of configuration that clients of this broker were refused.
-    pub config_refusals: AtomicU64,
+    pub config_rejections: AtomicU64,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// Random bytes.
@@ -190,7 +190,7 @@ impl Broker {
         Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
     }
 
-    /// The image that requests are answered from.
+    /// The image that requests are served from.
     #[must_use]
     pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
@@ -237,7 +237,7 @@ pub struct Caller {
     pub software: Arc<Software>,
     /// The request's version.
     pub version: i16,
-    /// What the client matches the answer by.
+    /// What the client matches the response by.
     pub correlation_id: i32,
     /// What they may do; `None` where everybody may do everything.
     pub access: Option<Arc<Access>>,

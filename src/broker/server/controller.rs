@@ -1,6 +1,6 @@
-//! What requests on a controller's own listener are answered with (`--bootstrap-controller`): this
+//! What serves requests on a controller's own listener (`--bootstrap-controller`): this
 //! node's controller, its image and the quorum. Nothing is forwarded: a controller that is not the
-//! active one says so, and clients turn to the one that is (`ControllerApis`).
+//! active one says so, and clients switch to the one that is (`ControllerApis`).
 
 use std::sync::Arc;
 

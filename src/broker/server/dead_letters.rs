@@ -3,7 +3,7 @@
 //! for a passing reason is tried again for a while; then the records are finished with, and the
 //! broker's log says so.
 //!
-//! A record may come twice, where an answer was lost or the partition's leader changed meanwhile.
+//! A record may come twice, where a response was lost or the partition's leader changed meanwhile.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -46,7 +46,7 @@ const PRODUCE_TIMEOUT_MS: i32 = 15_000;
 /// Bytes read of the log at a time, and written at a time, about.
 const ROUND_BYTES: usize = 512 * 1024;
 /// Bytes that compressed records may take here: the most that any log accepts.
-const INFLATED_BYTES_MAX: usize = 1 << 30;
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// Why records did not get there.
 #[derive(Debug, thiserror::Error)]
@@ -247,11 +247,11 @@ fn round(
     let now = broker.clock.now();
     let replica = broker.replicas.by_id(key.topic, key.partition).ok_or(Failure::Left)?;
     let read = match replica.read(epoch, from, ROUND_BYTES, now) {
-        Err(refusal) if refusal.code == ErrorCode::NotLeaderOrFollower => {
+        Err(rejection) if rejection.code == ErrorCode::NotLeaderOrFollower => {
             return Err(Failure::Left);
         }
-        Err(refusal) if to.copies && refusal.code != ErrorCode::OffsetOutOfRange => {
-            return Err(Failure::Source(refusal.code.to_string()));
+        Err(rejection) if to.copies && rejection.code != ErrorCode::OffsetOutOfRange => {
+            return Err(Failure::Source(rejection.code.to_string()));
         }
         read => read.ok(),
     };
@@ -279,7 +279,9 @@ fn round(
             // The log has no more of them.
             return Ok((writer.done(), letters.last + 1));
         }
-        let Ok(section) = section(&header, bytes, INFLATED_BYTES_MAX, &mut scratch) else { break };
+        let Ok(section) = section(&header, bytes, DECOMPRESSED_BYTES_MAX, &mut scratch) else {
+            break;
+        };
         for record in Records::new(&section, header.records_count) {
             let Ok(record) = record else { break };
             let offset = header.base_offset.saturating_add(i64::from(record.offset_delta));
@@ -354,7 +356,7 @@ impl Writer<'_> {
         }
         self.compressed = self.compressed_bytes_max.and_then(|max| {
             let mut alone =
-                BatchBuilder::new(Compression::Lz4(9)).limit(Rules::inflated_bytes_for(max));
+                BatchBuilder::new(Compression::Lz4(9)).limit(Rules::decompressed_bytes_for(max));
             alone.append(now_ms, key, value, &headers).ok()?;
             Some(alone.finish()).filter(|batch| batch.len() <= max)
         });
@@ -390,15 +392,15 @@ async fn produce(peer: &mut PeerClient, to: &Destination, batch: Bytes) -> Resul
         topic_data: vec![topic],
         ..Default::default()
     };
-    let answer = peer.call(encode_request(0, Some(CLIENT_ID), &request, VERSION)?).await?;
-    let (_, answer): (_, ProduceResponse) = decode_response(&answer, VERSION)?;
-    let result = answer.responses.into_iter().flat_map(|t| t.partition_responses).next();
+    let response = peer.call(encode_request(0, Some(CLIENT_ID), &request, VERSION)?).await?;
+    let (_, response): (_, ProduceResponse) = decode_response(&response, VERSION)?;
+    let result = response.responses.into_iter().flat_map(|t| t.partition_responses).next();
     let code = result.as_ref().map_or(ErrorCode::UnknownServerError, |r| r.error_code);
-    let told = result.and_then(|r| r.error_message).unwrap_or_default();
+    let message = result.and_then(|r| r.error_message).unwrap_or_default();
     match code {
         ErrorCode::None => Ok(()),
-        code if code.is_retriable() => Err(Failure::Passing(format!("{code} {told}"))),
-        code => Err(Failure::Final(format!("{code} {told}"))),
+        code if code.is_retriable() => Err(Failure::Passing(format!("{code} {message}"))),
+        code => Err(Failure::Final(format!("{code} {message}"))),
     }
 }
 

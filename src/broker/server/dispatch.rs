@@ -1,5 +1,5 @@
 //! From a frame to its handler: header, row of the table, version, body. What is not served closes
-//! the connection, but for an unknown version of ApiVersions, which is answered in version 0.
+//! the connection, but for an unknown version of ApiVersions, which gets a response in version 0.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     base::{ErrorCode, Principal},
-    net::{ConnInfo, Dispatch, Listener, ListenerHandle, Payer, Response, Service, Shared},
+    net::{ConnInfo, Dispatch, Listener, ListenerHandle, QuotaAccount, Response, Service, Shared},
     security::{
         authorizer::{Authorizer, for_member},
         groups::Groups,
@@ -26,7 +26,7 @@ use crate::{
         requests::Requests,
         scheduling::Scheduling,
         throttle::Allowance,
-        users::Acting,
+        users::Impersonation,
     },
     telemetry,
     wire::{
@@ -40,15 +40,15 @@ use crate::{
 
 /// What became of a request.
 pub(crate) enum Outcome {
-    /// The answer.
+    /// The response.
     Ready(Vec<Chunk>),
-    /// The answer comes later; requests behind it on the connection may be read meanwhile.
+    /// The response comes later; requests behind it on the connection may be read meanwhile.
     Later(BoxFuture<'static, Vec<Chunk>>),
     /// What becomes of it shows later; requests behind it on the connection may be read meanwhile.
-    InTurn(BoxFuture<'static, Self>),
-    /// The answer comes later, and the connection ends with it.
+    Deferred(BoxFuture<'static, Self>),
+    /// The response comes later, and the connection ends with it.
     Last(BoxFuture<'static, Vec<Chunk>>),
-    /// There is nothing to answer (acks=0).
+    /// There is no response (acks=0).
     Silent,
     /// The connection ends.
     Close,
@@ -57,11 +57,11 @@ pub(crate) enum Outcome {
 impl Outcome {
     /// The same outcome, which keeps `guard` until the request has taken effect.
     pub(super) fn holding(mut self, guard: impl Send + 'static) -> Self {
-        if !matches!(self, Self::InTurn(_)) {
+        if !matches!(self, Self::Deferred(_)) {
             return self;
         }
-        Self::InTurn(Box::pin(async move {
-            while let Self::InTurn(next) = self {
+        Self::Deferred(Box::pin(async move {
+            while let Self::Deferred(next) = self {
                 self = next.await;
             }
             drop(guard);
@@ -108,7 +108,7 @@ impl Caller {
     }
 }
 
-/// What only nodes of the cluster ask is not limited.
+/// Requests that only nodes send are not throttled.
 pub(super) const fn is_exempt(key: ApiKey) -> bool {
     matches!(
         key,
@@ -121,7 +121,7 @@ pub(super) const fn is_exempt(key: ApiKey) -> bool {
     )
 }
 
-/// Why a request gets no answer. Only a limit is logged above debug: Kafka may not have it.
+/// Why a request gets no response. Only a limit is logged above debug: Kafka may not have it.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unserved {
     /// The bytes are no request.
@@ -135,7 +135,7 @@ pub(crate) enum Unserved {
     Version(ApiKey, i16),
 }
 
-/// What is remembered of a connection, so that requests need not make it anew.
+/// What is remembered of a connection, so that requests need not rebuild it.
 #[derive(Debug)]
 pub struct Session {
     host: Arc<str>,
@@ -149,7 +149,7 @@ pub struct Session {
     /// On listeners where clients log in.
     login: Option<Login>,
     /// Apart from `principal`, which a re-authentication sets again.
-    acting: Option<Box<Acting>>,
+    impersonation: Option<Box<Impersonation>>,
     client_id: Arc<str>,
     software: Arc<Software>,
     /// Of the request at hand.
@@ -163,8 +163,8 @@ pub struct Session {
 
 impl Session {
     /// Remembers what the client says it is.
-    pub(super) fn introduce(&mut self, told: ApiVersionsRequest) {
-        let (name, version) = (told.client_software_name, told.client_software_version);
+    pub(super) fn introduce(&mut self, versions: ApiVersionsRequest) {
+        let (name, version) = (versions.client_software_name, versions.client_software_version);
         self.software = Arc::new(Software { name, version });
     }
 
@@ -224,7 +224,7 @@ impl Service for Clients {
             new_groups: None,
             authorizer: self.authorizer.clone(),
             login: Login::at(&*self.admin, conn),
-            acting: None,
+            impersonation: None,
             client_id: "".into(),
             software: Arc::default(),
             pipeline: Arc::default(),
@@ -244,16 +244,16 @@ impl Service for Clients {
         let Some(requests) = &self.requests else { return self.dispatch(conn, session, &request) };
         let (began, api) = (Instant::now(), frame::api_key_of(&request));
         match self.dispatch(conn, session, &request) {
-            Dispatch::Pending(answer) => {
+            Dispatch::Pending(response) => {
                 let requests = Arc::clone(requests);
                 Dispatch::Pending(Box::pin(async move {
-                    let answer = answer.await;
-                    requests.answered(api, began.elapsed());
-                    answer
+                    let response = response.await;
+                    requests.record_response(api, began.elapsed());
+                    response
                 }))
             }
             done => {
-                requests.answered(api, began.elapsed());
+                requests.record_response(api, began.elapsed());
                 done
             }
         }
@@ -272,12 +272,14 @@ impl Clients {
     fn dispatch(&self, conn: &ConnInfo, session: &mut Session, request: &Bytes) -> Dispatch {
         let outcome = self.handle(conn, session, request);
         let allowance = session.allowance.take();
-        let pause = allowance.as_ref().map_or(Duration::ZERO, |allowance| allowance.told());
-        let payer = allowance.as_ref().map(|allowance| Arc::clone(allowance) as Arc<dyn Payer>);
+        let pause =
+            allowance.as_ref().map_or(Duration::ZERO, |allowance| allowance.reported_pause());
+        let quota_account =
+            allowance.as_ref().map(|allowance| Arc::clone(allowance) as Arc<dyn QuotaAccount>);
         match outcome {
             Ok(Outcome::Ready(chunks)) if chunks.is_empty() => Dispatch::Close,
             Ok(Outcome::Ready(chunks)) => {
-                Dispatch::Ready(Response { chunks, pause, payer, ..Response::default() })
+                Dispatch::Ready(Response { chunks, pause, quota_account, ..Response::default() })
             }
             Ok(Outcome::Silent) if pause.is_zero() => Dispatch::NoResponse,
             Ok(Outcome::Silent) => Dispatch::Ready(Response { pause, ..Response::default() }),
@@ -285,8 +287,8 @@ impl Clients {
             Ok(later) => match allowance {
                 None => Dispatch::Pending(Box::pin(settled(later))),
                 Some(allowance) => Dispatch::Pending(Box::pin(async move {
-                    let answer = Arc::clone(&allowance).timed(Box::pin(settled(later))).await;
-                    Response { pause: allowance.told(), payer, ..answer }
+                    let response = Arc::clone(&allowance).timed(Box::pin(settled(later))).await;
+                    Response { pause: allowance.reported_pause(), quota_account, ..response }
                 })),
             },
             Err(e) => {
@@ -309,11 +311,11 @@ impl Clients {
     }
 }
 
-/// The answer, once it is known. Where there should be one and is none, the connection ends.
+/// The response, once it is known. Where there should be one and is none, the connection ends.
 pub(super) async fn settled(mut outcome: Outcome) -> Response {
     loop {
         let chunks = match outcome {
-            Outcome::InTurn(next) => {
+            Outcome::Deferred(next) => {
                 outcome = next.await;
                 continue;
             }
@@ -363,7 +365,9 @@ impl Clients {
             if let Some(outcome) = dealt_with? {
                 return Ok(outcome);
             }
-            if let Some(groups) = session.new_groups.take().filter(|_| session.acting.is_none()) {
+            if let Some(groups) =
+                session.new_groups.take().filter(|_| session.impersonation.is_none())
+            {
                 session.authorizer = self.authorizer_for(&session.principal, &groups);
             }
         }
@@ -371,9 +375,9 @@ impl Clients {
         let header = frame::decode_request_header(&mut r)?;
         let mut caller = session.caller(conn, &header);
         let mut host = conn.peer.ip();
-        if let Some(acting) = &session.acting {
-            acting.apply(&mut caller);
-            host = acting.host;
+        if let Some(impersonation) = &session.impersonation {
+            impersonation.apply(&mut caller);
+            host = impersonation.host;
         }
         let row = header.api().and_then(Row::of);
         let Some(row) = row.filter(|row| row.is_served_by(self.admin.role())) else {
@@ -393,8 +397,8 @@ impl Clients {
             return Err(Unserved::Version(row.key, header.version));
         }
         if row.key == ApiKey::ApiVersions {
-            let told = ApiVersionsRequest::decode(&mut Reader::clone(&r), header.version)?;
-            session.introduce(told);
+            let versions = ApiVersionsRequest::decode(&mut Reader::clone(&r), header.version)?;
+            session.introduce(versions);
         }
         session.scheduling.on_request(row.key, &caller);
         if let Some(authorizer) = &session.authorizer {
@@ -443,14 +447,15 @@ impl Clients {
         caller: &Caller,
         request: &ActAsRequest,
     ) -> Outcome {
-        let Some(acting) = Acting::admit(broker, session.authorizer.as_deref(), caller, request)
+        let Some(impersonation) =
+            Impersonation::admit(broker, session.authorizer.as_deref(), caller, request)
         else {
             return caller
                 .ready(&ActAsResponse { error_code: ErrorCode::ClusterAuthorizationFailed });
         };
         let groups = request.groups.iter().map(String::as_str).collect();
-        session.authorizer = self.authorizer_for(&acting.principal, &groups);
-        session.acting = Some(Box::new(acting));
+        session.authorizer = self.authorizer_for(&impersonation.principal, &groups);
+        session.impersonation = Some(Box::new(impersonation));
         caller.ready(&ActAsResponse::default())
     }
 
@@ -466,9 +471,9 @@ impl Clients {
             && let Some(handed_on) = broker.hand_on(row, &caller, host, request)
         {
             let (admin, frame, run) = (Arc::clone(&self.admin), request.clone(), *run);
-            return Ok(Outcome::InTurn(Box::pin(async move {
-                if let Some(answer) = handed_on.await {
-                    return Outcome::Ready(vec![answer]);
+            return Ok(Outcome::Deferred(Box::pin(async move {
+                if let Some(response) = handed_on.await {
+                    return Outcome::Ready(vec![response]);
                 }
                 // Here it fails in the words of its API.
                 let mut r = Reader::new(&frame);

@@ -32,18 +32,18 @@ const VERSION: i16 = 9;
 /// ListOffsets: the high watermark.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-/// A leader that has not answered by then is taken for dead.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+/// A leader that has not responded by then is taken for dead.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The high watermark of a partition, or why it cannot be told.
+/// The high watermark of a partition, or why it is unknown.
 pub type Ends = Result<Offset, ErrorCode>;
 /// A topic and a partition.
 pub type Name = (Arc<str>, PartitionId);
-/// What one request asks: a timestamp of each partition.
-type Questions = Vec<(Name, i64)>;
+/// What one request queries: a timestamp of each partition.
+type OffsetQueries = Vec<(Name, i64)>;
 
 #[derive(Debug, thiserror::Error)]
-enum Unanswered {
+enum NoResponse {
     #[error(transparent)]
     Net(#[from] NetError),
     #[error("failed to decode the response: {0}")]
@@ -64,14 +64,14 @@ pub struct Unread {
 }
 
 /// What those have yet to read who have read the partitions up to those offsets. Leaders that do not
-/// answer within `patience` are left out, and what they lead.
+/// respond within `max_wait` are left out, and what they lead.
 pub async fn unread(
     broker: &Broker,
     read: BTreeSet<(Name, Offset)>,
-    patience: Duration,
+    max_wait: Duration,
 ) -> BTreeMap<(Name, Offset), Unread> {
     let image = broker.image();
-    let mut by_leader: BTreeMap<NodeId, Vec<Questions>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<NodeId, Vec<OffsetQueries>> = BTreeMap::new();
     let (mut last, mut nth) = (None, 0);
     for (name, offset) in read {
         let known = image.topics().by_name(&name.0).and_then(|t| t.partition(name.1));
@@ -80,48 +80,48 @@ pub async fn unread(
         nth = if last.as_ref() == Some(&name) { nth + 1 } else { 0 };
         last = Some(name.clone());
         let requests = by_leader.entry(leader).or_default();
-        requests.resize_with(requests.len().max(nth + 1), Questions::new);
+        requests.resize_with(requests.len().max(nth + 1), OffsetQueries::new);
         requests[nth].push((name, UNREAD_FROM.saturating_add(offset)));
     }
-    let asked = by_leader.into_iter().map(|(leader, requests)| async move {
-        let found = ask(broker, leader, &requests, patience).await.unwrap_or_default();
+    let queries = by_leader.into_iter().map(|(leader, requests)| async move {
+        let found = query(broker, leader, &requests, max_wait).await.unwrap_or_default();
         let mut unread = Vec::new();
-        for (questions, response) in requests.into_iter().zip(&found) {
-            let answers = answers(response);
-            unread.extend(questions.into_iter().filter_map(|(name, timestamp)| {
-                let (next_ms, last_stable) = (*answers.get(&(&*name.0, name.1))?).ok()?;
+        for (batch, response) in requests.into_iter().zip(&found) {
+            let responses = results_of(response);
+            unread.extend(batch.into_iter().filter_map(|(name, timestamp)| {
+                let (next_ms, last_stable) = (*responses.get(&(&*name.0, name.1))?).ok()?;
                 let next_ms = Some(next_ms).filter(|ms| *ms != NONE_YET);
                 Some(((name, timestamp - UNREAD_FROM), Unread { next_ms, last_stable }))
             }));
         }
         unread
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(queries).await.into_iter().flatten().collect()
 }
 
-/// The high watermarks of `partitions`, as far as leaders tell them within `patience`.
+/// The high watermarks of `partitions`, as far as leaders report them within `max_wait`.
 pub async fn latest(
     broker: &Broker,
     partitions: Vec<Name>,
-    patience: Duration,
+    max_wait: Duration,
 ) -> BTreeMap<Name, Ends> {
-    listed(broker, partitions, LATEST, patience).await
+    listed(broker, partitions, LATEST, max_wait).await
 }
 
 /// The same for their log start offsets.
 pub async fn earliest(
     broker: &Broker,
     partitions: Vec<Name>,
-    patience: Duration,
+    max_wait: Duration,
 ) -> BTreeMap<Name, Ends> {
-    listed(broker, partitions, EARLIEST, patience).await
+    listed(broker, partitions, EARLIEST, max_wait).await
 }
 
 async fn listed(
     broker: &Broker,
     partitions: Vec<Name>,
     timestamp: i64,
-    patience: Duration,
+    max_wait: Duration,
 ) -> BTreeMap<Name, Ends> {
     let image = broker.image();
     let mut ends: BTreeMap<Name, Ends> = BTreeMap::new();
@@ -138,20 +138,21 @@ async fn listed(
             Some(Some(leader)) => by_leader.entry(leader).or_default().push((topic, partition)),
         }
     }
-    let asked = by_leader.into_iter().map(|(leader, names)| async move {
-        let asked = [names.into_iter().map(|name| (name, timestamp)).collect::<Questions>()];
-        let found = ask(broker, leader, &asked, patience).await;
-        let [names] = asked;
+    let queries = by_leader.into_iter().map(|(leader, names)| async move {
+        let queries = [names.into_iter().map(|name| (name, timestamp)).collect::<OffsetQueries>()];
+        let found = query(broker, leader, &queries, max_wait).await;
+        let [names] = queries;
         (leader, names, found)
     });
-    for (leader, names, found) in join_all(asked).await {
+    for (leader, names, found) in join_all(queries).await {
         let found = found.inspect_err(|error| {
             tracing::debug!(leader = leader.0, %error, "Failed to fetch log end offsets");
         });
-        let answers = found.as_ref().map(|found| found.first().map(answers).unwrap_or_default());
+        let responses =
+            found.as_ref().map(|found| found.first().map(results_of).unwrap_or_default());
         for (name, _) in names {
-            let end = match &answers {
-                Ok(answers) => match answers.get(&(&*name.0, name.1)) {
+            let end = match &responses {
+                Ok(responses) => match responses.get(&(&*name.0, name.1)) {
                     Some(found) => found.map(|(_, end)| end),
                     None => Err(ErrorCode::UnknownServerError),
                 },
@@ -164,41 +165,43 @@ async fn listed(
 }
 
 /// Puts requests to a leader, one after the other.
-async fn ask(
+async fn query(
     broker: &Broker,
     leader: NodeId,
-    requests: &[Questions],
-    patience: Duration,
-) -> Result<Vec<ListOffsetsResponse>, Unanswered> {
+    requests: &[OffsetQueries],
+    max_wait: Duration,
+) -> Result<Vec<ListOffsetsResponse>, NoResponse> {
     let image = broker.image();
     let at = image.brokers().get(leader).filter(|b| !b.fenced);
     let endpoint = at.and_then(|b| b.endpoint(&broker.settings.inter_broker_listener));
-    let Some(endpoint) = endpoint else { return Err(Unanswered::Late) };
+    let Some(endpoint) = endpoint else { return Err(NoResponse::Late) };
     let talk = async {
         let (host, port) = (&*endpoint.host, endpoint.port);
         let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
         let mut peer = PeerClient::connect(host, port, &config).await?;
-        let mut answers = Vec::with_capacity(requests.len());
-        for questions in requests {
-            let frame = encode_request(0, Some("end-offsets"), &request(questions), VERSION)?;
-            answers.push(decode_response(&peer.call(frame).await?, VERSION)?.1);
+        let mut responses = Vec::with_capacity(requests.len());
+        for batch in requests {
+            let frame = encode_request(0, Some("end-offsets"), &request(batch), VERSION)?;
+            responses.push(decode_response(&peer.call(frame).await?, VERSION)?.1);
         }
-        Ok(answers)
+        Ok(responses)
     };
-    timeout(patience, talk).await.unwrap_or(Err(Unanswered::Late))
+    timeout(max_wait, talk).await.unwrap_or(Err(NoResponse::Late))
 }
 
-fn request(questions: &Questions) -> ListOffsetsRequest {
+fn request(batch: &OffsetQueries) -> ListOffsetsRequest {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    for ((topic, partition), timestamp) in questions {
-        let asked = ListOffsetsPartition {
+    for ((topic, partition), timestamp) in batch {
+        let queries = ListOffsetsPartition {
             partition_index: *partition,
             timestamp: *timestamp,
             ..Default::default()
         };
         match topics.last_mut() {
-            Some(last) if *last.name == **topic => last.partitions.push(asked),
-            _ => topics.push(ListOffsetsTopic { name: topic.to_string(), partitions: vec![asked] }),
+            Some(last) if *last.name == **topic => last.partitions.push(queries),
+            _ => {
+                topics.push(ListOffsetsTopic { name: topic.to_string(), partitions: vec![queries] })
+            }
         }
     }
     ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
@@ -208,7 +211,7 @@ fn request(questions: &Questions) -> ListOffsetsRequest {
 type Found<'a> = BTreeMap<(&'a str, PartitionId), Result<(i64, Offset), ErrorCode>>;
 
 /// What the response has for each partition.
-fn answers(response: &ListOffsetsResponse) -> Found<'_> {
+fn results_of(response: &ListOffsetsResponse) -> Found<'_> {
     let all = response.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (&*t.name, p)));
     all.map(|(topic, p)| {
         let found = match p.error_code {

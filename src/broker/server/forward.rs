@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-/// How long an answer waits at most for this broker's own image to show what the command did.
+/// How long a response waits at most for this broker's own image to show what the command did.
 const PUBLISH_WAIT: Duration = Duration::from_secs(2);
 /// What the request id adds to a command: tag, length and 16 bytes.
 const REQUEST_ID_BYTES: usize = 19;
@@ -40,7 +40,7 @@ const REQUEST_ID_BYTES: usize = 19;
 pub struct Failure {
     /// Kafka's code.
     pub(crate) code: ErrorCode,
-    /// What to tell the user, if there is more to tell than the code says.
+    /// The message for the user, if it adds to the error code.
     pub(crate) message: Option<String>,
 }
 
@@ -126,8 +126,8 @@ pub(crate) fn check_size(command: &Command) -> Result<(), Failure> {
     ))
 }
 
-/// Why a command has no answer, as a client is told.
-fn unanswered(e: &ClientError) -> ErrorCode {
+/// Why a command has no reply, as a client error.
+fn error_code_for(e: &ClientError) -> ErrorCode {
     match e {
         ClientError::Timeout { .. } => ErrorCode::RequestTimedOut,
         // The controller does not know the command.
@@ -137,7 +137,7 @@ fn unanswered(e: &ClientError) -> ErrorCode {
 
 impl Broker {
     /// Has the active controller carry out `command`, and waits until this broker's image shows
-    /// what it did, so that the client's next question is answered from it.
+    /// what it did, so that the client's next request is served from it.
     ///
     /// # Errors
     /// `RequestTimedOut` after `timeout_ms`, `UnsupportedVersion` if the controller does not know the
@@ -148,7 +148,7 @@ impl Broker {
             .controller
             .submit(command, limit(timeout_ms))
             .await
-            .map_err(|e| Failure::new(unanswered(&e), e.to_string()))?;
+            .map_err(|e| Failure::new(error_code_for(&e), e.to_string()))?;
         let (offset, reply) = settled(reply)?;
         self.published_past(offset).await;
         Ok(reply)
@@ -197,7 +197,7 @@ fn is_for_controllers(row: &Row, version: i16, request: &Bytes) -> bool {
 
 impl Broker {
     /// Hands a client's request on, where controllers of Apache Kafka decide and it is for them; `None` if
-    /// it is to be served here. What comes is the answer's frame, or `None` if they gave none.
+    /// it is to be served here. What comes is the response frame, or `None` if they gave none.
     pub(crate) fn hand_on(
         self: &Arc<Self>,
         row: &Row,
@@ -205,7 +205,7 @@ impl Broker {
         host: IpAddr,
         request: &Bytes,
     ) -> Option<BoxFuture<'static, Option<Chunk>>> {
-        let carrier = Arc::clone(self.controller.carrier()?);
+        let transport = Arc::clone(self.controller.transport()?);
         if !is_for_controllers(row, caller.version, request) {
             return None;
         }
@@ -213,8 +213,8 @@ impl Broker {
         let (frame, principal) = (request.clone(), caller.principal.clone());
         let request = ClientRequest { frame, principal, by_token: caller.by_token, host };
         Some(Box::pin(async move {
-            let (answer, offset) = match carrier.hand_on(request, HAND_ON).await {
-                Ok(answered) => answered,
+            let (response, offset) = match transport.hand_on(request, HAND_ON).await {
+                Ok(outcome) => outcome,
                 Err(e) => {
                     tracing::info!(
                         api = %key,
@@ -224,8 +224,8 @@ impl Broker {
                 }
             };
             broker.published_past(offset).await;
-            let length = i32::try_from(answer.len()).ok()?;
-            Some(Chunk::Bytes([&length.to_be_bytes()[..], &answer].concat().into()))
+            let length = i32::try_from(response.len()).ok()?;
+            Some(Chunk::Bytes([&length.to_be_bytes()[..], &response].concat().into()))
         }))
     }
 }
@@ -293,7 +293,7 @@ impl Admin for Broker {
     }
 
     fn refused_changes(&self, count: usize) {
-        self.config_refusals.fetch_add(count as u64, Ordering::Relaxed);
+        self.config_rejections.fetch_add(count as u64, Ordering::Relaxed);
     }
 
     fn submit(&self, command: Command, timeout_ms: i32) -> BoxFuture<'_, Result<Reply, Failure>> {

@@ -2,7 +2,7 @@
 //! coordinator will end. `read_committed` consumers stop at them.
 //!
 //! Age proves nothing: a legal transaction may be open for `transaction.max.timeout.ms`, and a hanging
-//! one blocks from its first second. So the coordinators are asked. A partition does not know the
+//! one blocks from its first second. So the coordinators are queried. A partition does not know the
 //! transactional id, so all of them are.
 //!
 //! Invariants:
@@ -33,7 +33,7 @@ use crate::{
     wire::scrub::{AwaitedMarker, HangingTransaction, ScrubRequest, ScrubResponse, action},
 };
 
-/// The background search asks only about transactions that stay open for so long.
+/// The background search queries only transactions that stay open for so long.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// So many transactions are named in a warning.
 const NAMED_MAX: usize = 5;
@@ -123,12 +123,12 @@ fn scan_table(table: &ReplicaTable, scope: Scope) -> Scan {
     let now = table.clock.now();
     let mut scan = Scan::default();
     for slot in table.stored() {
-        let Some(standing) = slot.try_standing(now) else {
+        let Some(status) = slot.try_status(now) else {
             scan.unknown = Some(format!("the log directory of {} is stalled", slot.id()));
             continue;
         };
-        let is_blocked = standing.last_stable.is_some_and(|at| at < standing.high_watermark);
-        let is_own = standing.led.is_some() && standing.behind.is_none();
+        let is_blocked = status.last_stable.is_some_and(|at| at < status.high_watermark);
+        let is_own = status.led.is_some() && status.behind.is_none();
         if !is_own || (scope == Scope::Blocked && !is_blocked) {
             continue;
         }
@@ -157,7 +157,7 @@ async fn judge(broker: &Broker, Scan { mut open, unknown }: Scan) -> Search {
 
     let image = broker.image();
     let producers: BTreeSet<_> = open.iter().map(|txn| txn.producer_id).collect();
-    let awaited = match ask_coordinators(broker, &image, Vec::from_iter(producers)).await {
+    let awaited = match call_coordinators(broker, &image, Vec::from_iter(producers)).await {
         Ok(awaited) => awaited,
         Err(why) => return Search { found: Vec::new(), unknown: Some(why) },
     };
@@ -190,7 +190,7 @@ fn by_topic_id(image: &Image, markers: &[AwaitedMarker]) -> BTreeSet<(i64, Uuid,
     all
 }
 
-async fn ask_coordinators(
+async fn call_coordinators(
     broker: &Broker,
     image: &Image,
     producer_ids: Vec<i64>,
@@ -198,7 +198,7 @@ async fn ask_coordinators(
     let Some(topic) = image.topics().by_name(TXN_TOPIC) else { return Ok(Vec::new()) };
     let leaders: BTreeSet<_> = topic.iter().filter_map(|(_, p)| p.leader).collect();
     let request = ScrubRequest { action: action::TRANSACTIONS, producer_ids, ..Default::default() };
-    let calls: Vec<_> = leaders.iter().map(|id| ask(broker, image, *id, &request)).collect();
+    let calls: Vec<_> = leaders.iter().map(|id| query(broker, image, *id, &request)).collect();
 
     let mut searched = BTreeSet::<PartitionId>::new();
     let mut awaited = Vec::new();
@@ -214,7 +214,7 @@ async fn ask_coordinators(
     }
 }
 
-async fn ask(
+async fn query(
     broker: &Broker,
     image: &Image,
     id: NodeId,

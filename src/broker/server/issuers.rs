@@ -23,7 +23,6 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct Issuers {
     keys: Mutex<BTreeMap<String, Arc<KeySet>>>,
-    wanted: Notify,
     /// By JWKS URL. Each keeps a request that arrives while its loader is busy.
     reloads: Mutex<BTreeMap<String, Arc<Notify>>>,
     /// By listener.
@@ -94,10 +93,9 @@ impl Issuers {
 
     /// Requests a reload of the listener's JWKS if the last message of `exchange` calls for one.
     pub fn reload_if_needed(&self, listener: &ListenerSasl, exchange: &Exchange) {
-        let url = listener.tokens.as_ref().and_then(|terms| terms.keys.as_deref());
+        let url = listener.tokens.as_ref().and_then(|opts| opts.keys.as_deref());
         if let Some(url) = url.filter(|_| exchange.needs_jwks_reload()) {
             self.reload_signal(url).notify_one();
-            self.wanted.notify_one();
         }
     }
 
@@ -111,8 +109,4 @@ impl Issuers {
         Arc::clone(reloads.entry(url.to_owned()).or_default())
     }
 
-    /// Waits until a reload of any JWKS is requested.
-    pub async fn wanted(&self) {
-        self.wanted.notified().await;
-    }
 }

@@ -1,5 +1,5 @@
 //! The way in at a listener with SASL (`SaslServerAuthenticator`). Until a client has logged in, only
-//! ApiVersions, SaslHandshake and SaslAuthenticate are answered, and frames are short. Where logins end
+//! ApiVersions, SaslHandshake and SaslAuthenticate are served, in short frames. Where logins end
 //! after a time, SaslHandshake begins another on the same connection (KIP-368).
 
 use std::{
@@ -22,7 +22,7 @@ use crate::{
     security::{
         audit::Attempt,
         kerberos::Service,
-        login::{Exchange, Identity, Known, Progress, Refusal},
+        login::{AuthFailure, Exchange, Identity, Known, Progress},
         scram::LEGACY_NONCE,
     },
     server::{
@@ -44,31 +44,31 @@ use crate::{
     },
 };
 
-/// Who is in may log in anew so often (`KafkaChannel.maybeBeginServerReauthentication`).
+/// A client may reauthenticate so often (`KafkaChannel.maybeBeginServerReauthentication`).
 const BEGINS_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How far a connection is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// Nothing was answered yet.
+    /// No response was sent yet.
     New,
     /// The client knows our versions.
     Greeted,
     /// The client's proof is awaited: in SaslAuthenticate if it is `framed`, else as it stands.
     Proof { framed: bool },
-    /// The provider is being asked about its token. It must send nothing meanwhile.
+    /// The provider is being queried about its token. It must send nothing meanwhile.
     Introspecting,
     /// It is in.
     Done,
-    /// It is told so, and nothing else.
-    Refused,
+    /// It gets the error, and nothing else.
+    Rejected,
 }
 
 /// The login of one connection. A response that waits for a provider shares it.
 #[derive(Debug, Clone)]
 pub(super) struct Login(Arc<Mutex<State>>);
 
-/// A proof that is yet to be checked, and whom to answer; nobody if it came without a header.
+/// A proof that is yet to be checked, and whom to respond to; nobody if it came without a header.
 struct Proof {
     message: Vec<u8>,
     caller: Option<Caller>,
@@ -78,19 +78,19 @@ struct Proof {
 enum Step {
     /// It is a request of a client that is in.
     Serve,
-    Answer(Outcome),
+    Respond(Outcome),
     Check(Box<Proof>),
 }
 
 #[derive(Debug)]
 struct State {
-    terms: Arc<ListenerSasl>,
-    refusal_delay: Duration,
+    opts: Arc<ListenerSasl>,
+    rejection_delay: Duration,
     accepts_legacy_nonce: bool,
     groups_claim: Option<Claim>,
     phase: Phase,
     exchange: Exchange,
-    /// When they last began to log in anew.
+    /// When they last began to reauthenticate.
     again: Option<Instant>,
     /// Who is in already.
     known: Option<Principal>,
@@ -115,20 +115,20 @@ impl Drop for State {
 }
 
 impl Login {
-    /// For a connection to the listener at hand; `None` if it asks for no login.
+    /// For a connection to the listener at hand; `None` if it needs no authentication.
     pub(super) fn at(node: &dyn Admin, conn: &ConnInfo) -> Option<Self> {
         let settings = node.settings();
-        let terms = settings.listener(&conn.listener)?.sasl.clone()?;
+        let opts = settings.listener(&conn.listener)?.sasl.clone()?;
         let delay = u64::try_from(settings.net.failed_authentication_delay_ms).unwrap_or(0);
         let legacy_nonce = format!("{}{LEGACY_NONCE}", listener_prefix(&conn.listener));
         let state = State {
-            groups_claim: terms
+            groups_claim: opts
                 .tokens
                 .as_ref()
                 .and_then(|_| claim::groups(settings, &conn.listener)),
-            terms,
+            opts,
             accepts_legacy_nonce: settings.layers.get(&legacy_nonce),
-            refusal_delay: Duration::from_millis(delay),
+            rejection_delay: Duration::from_millis(delay),
             phase: Phase::New,
             exchange: Exchange::new(Mechanism::Plain),
             again: None,
@@ -149,7 +149,7 @@ impl Login {
     /// The longest frame that is read now, if there is such a limit.
     pub(super) fn frame_bytes_max(&self) -> Option<usize> {
         let state = self.state();
-        (state.phase != Phase::Done).then_some(state.terms.receive_bytes_max)
+        (state.phase != Phase::Done).then_some(state.opts.receive_bytes_max)
     }
 
     /// Deals with `request`, unless it is one of a client that is in: then `None`.
@@ -170,20 +170,20 @@ impl Login {
         }
         let proof = match state.step(&**node, conn, session, request)? {
             Step::Serve => return Ok(None),
-            Step::Answer(outcome) => return Ok(Some(outcome)),
+            Step::Respond(outcome) => return Ok(Some(outcome)),
             Step::Check(proof) => proof,
         };
-        let Some(token) = state.exchange.token_to_introspect(&proof.message, &state.terms) else {
-            return Ok(Some(state.answer(&**node, &proof)));
+        let Some(token) = state.exchange.token_to_introspect(&proof.message, &state.opts) else {
+            return Ok(Some(state.authenticate(&**node, &proof)));
         };
         state.phase = Phase::Introspecting;
         let (login, node, listener) = (self.clone(), Arc::clone(node), Arc::clone(&conn.listener));
-        Ok(Some(Outcome::InTurn(Box::pin(async move {
+        Ok(Some(Outcome::Deferred(Box::pin(async move {
             let response = node.issuers().introspect(&listener, &token).await;
             let mut state = login.state();
             state.phase = Phase::Proof { framed: proof.caller.is_some() };
             state.exchange.set_introspection(response);
-            state.answer(&*node, &proof)
+            state.authenticate(&*node, &proof)
         }))))
     }
 }
@@ -203,12 +203,12 @@ impl State {
             Phase::Done if self.begins_again(request) => {}
             Phase::Done => {
                 let over = self.ends.is_some_and(|end| end <= Instant::now());
-                return Ok(if over { Step::Answer(Outcome::Close) } else { Step::Serve });
+                return Ok(if over { Step::Respond(Outcome::Close) } else { Step::Serve });
             }
-            Phase::Refused => return Ok(Step::Answer(Outcome::Silent)),
+            Phase::Rejected => return Ok(Step::Respond(Outcome::Silent)),
             Phase::Introspecting => {
                 self.log_failure("Unexpected Kafka request during token introspection");
-                return Ok(Step::Answer(Outcome::Close));
+                return Ok(Step::Respond(Outcome::Close));
             }
             Phase::Proof { framed: false } => return check(request, None),
             Phase::New | Phase::Greeted | Phase::Proof { framed: true } => {}
@@ -223,11 +223,11 @@ impl State {
                 session.introduce(request.clone());
                 // Which node a client means is looked at once it is in.
                 let request = ApiVersionsRequest { cluster_id: None, node_id: -1, ..request };
-                let answer = versions::api_versions(node, &caller, request);
-                if answer.error_code == ErrorCode::None {
+                let response = versions::api_versions(node, &caller, request);
+                if response.error_code == ErrorCode::None {
                     self.phase = Phase::Greeted;
                 }
-                caller.ready(&answer)
+                caller.ready(&response)
             }
             (None, Phase::New) if header.api() == Some(ApiKey::ApiVersions) => {
                 caller.version = 0;
@@ -241,7 +241,7 @@ impl State {
                 return check(&proof, Some(caller));
             }
             _ => {
-                let answer = match key {
+                let response = match key {
                     Some(key) if matches!(self.phase, Phase::Proof { .. }) => {
                         illegal_state(&caller, key)
                     }
@@ -252,23 +252,23 @@ impl State {
                 self.log_failure(&format!(
                     "Unexpected Kafka request of type {api} during SASL handshake"
                 ));
-                answer.map_or(Outcome::Close, |answer| self.refuse(answer))
+                response.map_or(Outcome::Close, |response| self.refuse(response))
             }
         };
-        Ok(Step::Answer(outcome))
+        Ok(Step::Respond(outcome))
     }
 
     /// Whether a client that is in logs in once more. Where logins do not end, SaslHandshake is
-    /// answered like any other request.
+    /// handled like any other request.
     fn begins_again(&self, request: &Bytes) -> bool {
-        let asks = frame::api_key_of(request) == ApiKey::SaslHandshake.code();
+        let is_handshake = frame::api_key_of(request) == ApiKey::SaslHandshake.code();
         let too_soon = self.again.is_some_and(|began| began.elapsed() < BEGINS_AGAIN_AFTER);
-        asks && self.ends.is_some() && !too_soon
+        is_handshake && self.ends.is_some() && !too_soon
     }
 
     fn choose(&mut self, caller: &Caller, request: SaslHandshakeRequest) -> Outcome {
         self.attempt = Attempt::default();
-        let enabled = &self.terms.mechanisms;
+        let enabled = &self.opts.mechanisms;
         let mechanisms = enabled.iter().map(|m| m.name().to_owned()).collect();
         let wanted = enabled.iter().find(|m| m.name() == request.mechanism);
         let Some(wanted) = wanted else {
@@ -283,7 +283,7 @@ impl State {
         caller.ready(&SaslHandshakeResponse { error_code: ErrorCode::None, mechanisms })
     }
 
-    fn answer(&mut self, node: &dyn Admin, proof: &Proof) -> Outcome {
+    fn authenticate(&mut self, node: &dyn Admin, proof: &Proof) -> Outcome {
         match &proof.caller {
             Some(caller) => self.framed(node, caller, &proof.message),
             None => self.bare(node, &proof.message),
@@ -298,21 +298,21 @@ impl State {
                 ..SaslAuthenticateResponse::default()
             }),
             Err(why) if why.is_empty() => {
-                self.phase = Phase::Refused;
+                self.phase = Phase::Rejected;
                 Outcome::Close
             }
             Err(why) => {
-                let answer = SaslAuthenticateResponse {
+                let response = SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed,
                     error_message: Some(why),
                     ..SaslAuthenticateResponse::default()
                 };
-                self.refuse(caller.chunks(&answer))
+                self.refuse(caller.chunks(&response))
             }
         }
     }
 
-    /// Clients of SaslHandshake version 0 send their proof without a header, and are answered so.
+    /// Clients of SaslHandshake version 0 send their proof without a header, as is the response.
     fn bare(&mut self, node: &dyn Admin, proof: &[u8]) -> Outcome {
         match self.check(node, proof) {
             // There the client has the last word.
@@ -331,57 +331,57 @@ impl State {
         self.phase == Phase::Done && self.exchange.mechanism() == mechanism
     }
 
-    /// Goes on with the login: what to answer, and once they are in, for how long; zero: for as long as
+    /// Continues authentication: the response, and once they are in, for how long; zero: while
     /// they are connected.
     fn check(&mut self, node: &dyn Admin, proof: &[u8]) -> Result<(Vec<u8>, Duration), String> {
         let (image, now_ms) = (node.image(), node.now_ms());
         let token_key = node.settings().token_key();
-        let issuer = self.terms.tokens.as_ref().and_then(|terms| terms.keys.as_deref());
+        let issuer = self.opts.tokens.as_ref().and_then(|opts| opts.keys.as_deref());
         let issuer = issuer.map_or_else(Arc::default, |url| node.issuers().keys(url));
-        let kerberos = self.terms.kerberos.as_ref();
-        let keytab = kerberos.and_then(|terms| node.issuers().keytab(&terms.keytab));
+        let kerberos = self.opts.kerberos.as_ref();
+        let keytab = kerberos.and_then(|opts| node.issuers().keytab(&opts.keytab));
         let known = Known {
-            terms: &self.terms,
+            opts: &self.opts,
             image: &image,
             token_key: token_key.as_ref(),
             issuer: &issuer,
-            tickets: kerberos.zip(keytab.as_deref()).map(|(terms, keytab)| Service {
-                terms,
+            tickets: kerberos.zip(keytab.as_deref()).map(|(opts, keytab)| Service {
+                opts,
                 keytab,
                 replays: &node.issuers().replays,
             }),
             now_ms,
         };
-        let said = self.exchange.receive(proof, &known, &nonce());
-        let said = said.and_then(|progress| match (&self.known, &progress) {
+        let outcome = self.exchange.receive(proof, &known, &nonce());
+        let outcome = outcome.and_then(|progress| match (&self.known, &progress) {
             (Some(known), Progress::In(found, _)) if *known != found.principal => {
                 let found = &found.principal;
-                let told = format!(
+                let client_message = format!(
                     "Cannot change principals during re-authentication from {known}: {found}"
                 );
-                Err(Refusal { why: told.clone(), told })
+                Err(AuthFailure { why: client_message.clone(), client_message })
             }
             _ => Ok(progress),
         });
         let mechanism = self.exchange.mechanism();
-        node.issuers().reload_if_needed(&self.terms, &self.exchange);
+        node.issuers().reload_if_needed(&self.opts, &self.exchange);
         self.attempt.observe(mechanism, proof);
-        let said = said.map_err(|Refusal { told, why }| {
+        let outcome = outcome.map_err(|AuthFailure { client_message, why }| {
             // An outage of the token's provider is no fault of the client, and `issuers` logs it.
-            let is_outage = told.is_empty() && mechanism == Mechanism::OauthBearer;
+            let is_outage = client_message.is_empty() && mechanism == Mechanism::OauthBearer;
             if !is_outage {
                 self.log_failure(&why);
             }
-            told
+            client_message
         })?;
-        let (identity, last) = match said {
+        let (identity, last) = match outcome {
             Progress::Goes(message) => return Ok((message, Duration::ZERO)),
             Progress::In(identity, last) => (identity, last),
         };
         let shown = identity.until_ms.map(|until| {
             Duration::from_millis(u64::try_from(until.saturating_sub(now_ms)).unwrap_or(0))
         });
-        let lasts = self.terms.lasts.get(&mechanism).copied().into_iter().chain(shown).min();
+        let lasts = self.opts.lasts.get(&mechanism).copied().into_iter().chain(shown).min();
         self.known = Some(identity.principal.clone());
         self.admitted = Some(identity);
         self.phase = Phase::Done;
@@ -393,13 +393,13 @@ impl State {
         std::mem::take(&mut self.attempt).log_failure(&self.listener, self.peer, reason);
     }
 
-    /// The last answer, after a pause that makes guessing slow.
-    fn refuse(&mut self, answer: Vec<Chunk>) -> Outcome {
-        self.phase = Phase::Refused;
-        let delay = self.refusal_delay;
+    /// The last response, after a pause that makes guessing slow.
+    fn refuse(&mut self, response: Vec<Chunk>) -> Outcome {
+        self.phase = Phase::Rejected;
+        let delay = self.rejection_delay;
         Outcome::Last(Box::pin(async move {
             tokio::time::sleep(delay).await;
-            answer
+            response
         }))
     }
 }

@@ -26,9 +26,9 @@ use crate::{
     net::{nonce, resolver},
     quorum::Gate,
     security::{
-        authorizer::{Asker, Authorizer},
+        authorizer::{Authorizer, Requester},
         kerberos::Service,
-        login::{Exchange, Identity, Known, Progress, Refusal},
+        login::{AuthFailure, Exchange, Identity, Known, Progress},
     },
     server::{context::Admin, controller::Controller},
 };
@@ -41,7 +41,7 @@ const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Members {
     controller: Arc<Controller>,
     listener: String,
-    terms: Option<Arc<ListenerSasl>>,
+    opts: Option<Arc<ListenerSasl>>,
     authorizer: Option<Arc<Authorizer>>,
     /// What the cluster begins with: the nodes' own passwords are there before there is a quorum.
     bootstrap: Arc<Image>,
@@ -63,7 +63,7 @@ impl Members {
         Self {
             controller: Arc::clone(controller),
             listener: listener.to_owned(),
-            terms: controller.settings.listener(listener).and_then(|l| l.sasl.clone()),
+            opts: controller.settings.listener(listener).and_then(|l| l.sasl.clone()),
             authorizer: Authorizer::of(&controller.settings),
             bootstrap: Arc::clone(bootstrap),
             _prefetch: prefetch,
@@ -105,18 +105,18 @@ impl Gate for Members {
         &self.listener
     }
 
-    fn asks(&self) -> bool {
-        self.terms.is_some()
+    fn is_required(&self) -> bool {
+        self.opts.is_some()
     }
 
     fn begin(&self, mechanism: &str) -> Option<Exchange> {
         let wanted = Mechanism::of_client(mechanism).ok()?;
-        let enabled = self.terms.as_ref().is_some_and(|t| t.mechanisms.contains(&wanted));
+        let enabled = self.opts.as_ref().is_some_and(|t| t.mechanisms.contains(&wanted));
         enabled.then(|| Exchange::new(wanted))
     }
 
     fn prepare<'a>(&'a self, exchange: &'a mut Exchange, message: &[u8]) -> BoxFuture<'a, ()> {
-        let token = self.terms.as_ref().and_then(|t| exchange.token_to_introspect(message, t));
+        let token = self.opts.as_ref().and_then(|t| exchange.token_to_introspect(message, t));
         Box::pin(async move {
             if let Some(token) = token {
                 let response = self.controller.issuers.introspect(&self.listener, &token).await;
@@ -125,38 +125,38 @@ impl Gate for Members {
         })
     }
 
-    fn receive(&self, exchange: &mut Exchange, message: &[u8]) -> Result<Progress, Refusal> {
-        let Some(terms) = &self.terms else {
+    fn receive(&self, exchange: &mut Exchange, message: &[u8]) -> Result<Progress, AuthFailure> {
+        let Some(opts) = &self.opts else {
             let why = "SASL is not enabled on this listener".to_owned();
-            return Err(Refusal { told: why.clone(), why });
+            return Err(AuthFailure { client_message: why.clone(), why });
         };
-        let issuer = terms.tokens.as_ref().and_then(|terms| terms.keys.as_deref());
+        let issuer = opts.tokens.as_ref().and_then(|opts| opts.keys.as_deref());
         let issuer = issuer.map_or_else(Arc::default, |url| self.controller.issuers.keys(url));
         let token_key = self.controller.settings.token_key();
-        let (issuers, kerberos) = (&self.controller.issuers, terms.kerberos.as_ref());
-        let keytab = kerberos.and_then(|terms| issuers.keytab(&terms.keytab));
+        let (issuers, kerberos) = (&self.controller.issuers, opts.kerberos.as_ref());
+        let keytab = kerberos.and_then(|opts| issuers.keytab(&opts.keytab));
         let known = Known {
-            terms,
+            opts,
             image: &self.image(),
             token_key: token_key.as_ref(),
             issuer: &issuer,
-            tickets: kerberos.zip(keytab.as_deref()).map(|(terms, keytab)| Service {
-                terms,
+            tickets: kerberos.zip(keytab.as_deref()).map(|(opts, keytab)| Service {
+                opts,
                 keytab,
                 replays: &issuers.replays,
             }),
             now_ms: self.controller.now_ms(),
         };
         let progress = exchange.receive(message, &known, &nonce());
-        self.controller.issuers.reload_if_needed(terms, exchange);
+        self.controller.issuers.reload_if_needed(opts, exchange);
         progress
     }
 
     fn is_member(&self, principal: &Principal, from: SocketAddr) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
-        let asker = Asker { principal, host: from.ip().to_canonical() };
+        let requester = Requester { principal, host: from.ip().to_canonical() };
         let (operation, kind) = (Operation::ClusterAction, ResourceKind::Cluster);
-        authorizer.decide(self.image().acls(), asker, operation, kind, CLUSTER).allowed
+        authorizer.decide(self.image().acls(), requester, operation, kind, CLUSTER).allowed
     }
 
     fn admits_host(&self, host: IpAddr) -> BoxFuture<'_, bool> {
@@ -184,8 +184,8 @@ impl Gate for Members {
 
     fn session_lifetime(&self, identity: &Identity) -> Option<Duration> {
         // A JWT is accepted for this much longer, and its session must not end as it begins.
-        let jwt = self.terms.as_ref().and_then(|terms| terms.tokens.as_ref());
-        let skew = jwt.filter(|_| !identity.by_token).map_or(Duration::ZERO, |terms| terms.skew);
+        let jwt = self.opts.as_ref().and_then(|opts| opts.tokens.as_ref());
+        let skew = jwt.filter(|_| !identity.by_token).map_or(Duration::ZERO, |opts| opts.skew);
         let millis = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let end = millis(identity.until_ms?).saturating_add(skew);
         Some(end.saturating_sub(millis(self.controller.now_ms())))

@@ -1,5 +1,5 @@
 //! The API table, handlers, forwarding to the controller: what a broker does for its clients,
-//! and a controller for those who ask it directly. Each request is one row of `api::ROWS`.
+//! and a controller for those who call it directly. Each request is one row of `api::ROWS`.
 //!
 //! # Decisions
 //! - After a retriable produce error, the producer's later in-flight batches on that connection get
@@ -15,7 +15,7 @@ pub mod client_metrics;
 pub mod context;
 mod controller;
 pub mod dead_letters;
-pub mod dispatch;
+pub(crate) mod dispatch;
 pub mod end_offsets;
 mod forward;
 mod guard;
@@ -28,15 +28,15 @@ pub mod members;
 mod node_report;
 mod offload;
 mod overload;
-pub mod pipeline;
+pub(crate) mod pipeline;
 pub mod producer_ids;
+pub mod producer_queues;
 pub mod requests;
 mod safe_copy;
 pub mod scheduling;
 mod schemas;
-pub mod throttle;
+pub(crate) mod throttle;
 mod tier;
-pub mod turns;
 pub mod txn_verifier;
 mod users;
 

@@ -73,7 +73,7 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
     let image = broker.image();
     let source = broker.controller.source();
     // Apache Kafka's controllers do not speak the protocol of ours.
-    let has_own_quorum = broker.controller.carrier().is_none();
+    let has_own_quorum = broker.controller.transport().is_none();
     let voters = source.voters();
     let voters = voters.iter().filter(|voter| has_own_quorum && voter.id.0 >= 0);
 
@@ -91,7 +91,7 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
         hanging: search.found,
         hanging_unknown: search.unknown,
         token_warnings: oauth::warnings(&broker.settings),
-        paused_moves: broker.scrubber.paused_moves(|topic| caller.sees_topic(topic)),
+        paused_moves: broker.scrubber.paused_moves(|topic| caller.can_see_topic(topic)),
         slow_sync_ms: quorum::slow_sync_time()
             .map_or(0, |took| i64::try_from(took.as_millis()).unwrap_or(i64::MAX)),
         ..NodeReport::default()
@@ -112,11 +112,11 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
 
 /// Replaces what `caller` may not describe by counts.
 pub(super) fn hide_topics(report: &mut NodeReport, image: &Image, caller: &Caller) {
-    for txn in report.hanging.iter_mut().filter(|txn| !caller.sees_topic(&txn.topic)) {
+    for txn in report.hanging.iter_mut().filter(|txn| !caller.can_see_topic(&txn.topic)) {
         *txn = HangingTransaction::default();
     }
 
-    for topic in image.topics().iter().filter(|topic| !caller.sees_topic(&topic.name)) {
+    for topic in image.topics().iter().filter(|topic| !caller.can_see_topic(&topic.name)) {
         report.hidden_topics += 1;
         for (_, partition) in topic.iter() {
             let is_degraded =

@@ -22,7 +22,7 @@ use std::{
 use crate::{
     base::{ErrorCode, PartitionId},
     record::BatchHeader,
-    replica::{partition::Refusal, table::TopicRef},
+    replica::{partition::ApiError, table::TopicRef},
 };
 
 /// A connection remembers at least this many of its latest rejections, and at most twice as many.
@@ -64,8 +64,8 @@ impl Pipeline {
         &self,
         partition: (TopicRef<'_>, PartitionId),
         records: &[u8],
-        append: impl FnOnce() -> Result<T, Refusal>,
-    ) -> Result<T, Refusal> {
+        append: impl FnOnce() -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
         let Some(header) = BatchHeader::read(records).ok().filter(BatchHeader::has_producer_id)
         else {
             return append();
@@ -80,10 +80,10 @@ impl Pipeline {
         let before = lock().remove(key).filter(|r| r.next_sequence == header.base_sequence);
         let done = before.map_or_else(append, |before| {
             let message = "the producer's previous batch was rejected: retry both, in order";
-            Err(Refusal { message: Some(message.to_owned()), ..before.code.into() })
+            Err(ApiError { message: Some(message.to_owned()), ..before.code.into() })
         });
         // The header of a corrupt batch proves nothing, and librdkafka does not retry it.
-        if let Err(Refusal { code, .. }) = done
+        if let Err(ApiError { code, .. }) = done
             && code.is_retriable()
             && code != ErrorCode::CorruptMessage
         {
@@ -127,7 +127,7 @@ mod tests {
         let batch = Batch::of(2, 10, 0).by(id, epoch, sequence).bytes();
         let append = || if log == OK { Ok(()) } else { Err(log.into()) };
         let done = pipeline.in_order((TopicRef::Name("t"), partition), &batch, append);
-        done.map_or_else(|refusal| refusal.code, |()| OK)
+        done.map_or_else(|error| error.code, |()| OK)
     }
 
     #[test]

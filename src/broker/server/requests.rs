@@ -1,4 +1,4 @@
-//! How many requests came, by API, and how long their answers took: counted where somebody may ask.
+//! How many requests came, by API, and how long responses took: counted where they may be read.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -27,9 +27,9 @@ impl Default for Requests {
 }
 
 impl Requests {
-    /// A request of API number `api` was answered, or needs no answer, after so long. What it waited
+    /// A request of API number `api` got its response, or needs none, after so long. What it waited
     /// for counts too: other replicas, or records to fetch.
-    pub(crate) fn answered(&self, api: i16, took: Duration) {
+    pub(crate) fn record_response(&self, api: i16, took: Duration) {
         if let Some(durations) = usize::try_from(api).ok().and_then(|api| self.by_api.get(api)) {
             durations.count(took);
         }
@@ -40,7 +40,7 @@ impl Requests {
         self.unserved.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What was counted of each API that was asked for.
+    /// What was counted of each requested API.
     pub fn by_api(&self) -> impl Iterator<Item = (ApiKey, Counted)> {
         let all = ApiKey::ALL.iter().filter_map(|key| {
             let durations = self.by_api.get(usize::try_from(key.code()).ok()?)?;

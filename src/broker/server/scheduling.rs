@@ -1,4 +1,4 @@
-//! Tells the scheduler who sends a connection's requests, and of which kind they are.
+//! Reports to the scheduler who sends a connection's requests, and of which kind they are.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use super::{
     dispatch::{Outcome, is_exempt},
 };
 use crate::{
-    sched::{Class, Flow, Mute, OnClose, memory::SMALL_BYTES, turn},
+    sched::{Class, Flow, Mute, OnClose, memory::SMALL_BYTES, time_slice},
     wire::frame::ApiKey,
 };
 
@@ -86,9 +86,9 @@ pub(super) fn unless_congested<R: Send + Sync + 'static>(
     }
 
     let (broker, mute) = (Arc::clone(broker), Mute::new(OnClose::Cancel));
-    Outcome::InTurn(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         let _mute = mute;
-        turn::wait_while(|| is_congested(&broker, &request)).await;
+        time_slice::wait_while(|| is_congested(&broker, &request)).await;
         handle(&broker, request)
     }))
 }

@@ -9,7 +9,7 @@ use crate::{
     base::{ErrorCode, Offset, blocking},
     config::registry,
     replica::{
-        partition::Refusal,
+        partition::ApiError,
         table::{Slot, TopicRef},
     },
     wire::schemas::{SchemasRequest, SchemasResponse, action},
@@ -25,11 +25,11 @@ pub(super) async fn schemas(
     request: SchemasRequest,
 ) -> SchemasResponse {
     let failed =
-        |refusal: Refusal| SchemasResponse { error_code: refusal.code, ..Default::default() };
+        |rejection: ApiError| SchemasResponse { error_code: rejection.code, ..Default::default() };
     carry_out(broker, &request).await.unwrap_or_else(failed)
 }
 
-async fn carry_out(broker: &Broker, request: &SchemasRequest) -> Result<SchemasResponse, Refusal> {
+async fn carry_out(broker: &Broker, request: &SchemasRequest) -> Result<SchemasResponse, ApiError> {
     if request.action == action::GROUPS {
         let listed = broker.groups.list_groups(Default::default());
         let live = listed.groups.into_iter().filter(|group| {
@@ -52,7 +52,7 @@ async fn carry_out(broker: &Broker, request: &SchemasRequest) -> Result<SchemasR
     Ok(SchemasResponse::default())
 }
 
-async fn await_commit(slot: &Slot, offset: Offset) -> Result<(), Refusal> {
+async fn await_commit(slot: &Slot, offset: Offset) -> Result<(), ApiError> {
     if let (_, Some(committed)) = slot.await_committed(-1, offset.min(Offset::MAX - 1))? {
         _ = slot.wait(committed, Some(Instant::now() + WAIT)).await;
     }
@@ -63,7 +63,7 @@ async fn append(
     broker: &Broker,
     slot: &Arc<Slot>,
     request: &SchemasRequest,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     match broker.replicas.append_at(slot, (request.leader_epoch, request.offset), &request.records)
     {
         Ok(None) => Ok(()),
@@ -73,9 +73,9 @@ async fn append(
             Err(_) => Err(ErrorCode::RequestTimedOut.into()),
         },
         // The writer can go on only when it can read what has overtaken it.
-        Err(refusal) if refusal.code == ErrorCode::OffsetOutOfRange => {
-            await_commit(slot, request.offset).await.and(Err(refusal))
+        Err(rejection) if rejection.code == ErrorCode::OffsetOutOfRange => {
+            await_commit(slot, request.offset).await.and(Err(rejection))
         }
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     }
 }

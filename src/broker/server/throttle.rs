@@ -1,4 +1,4 @@
-//! Client quotas while a request is served: what it uses is counted, the answer says how long the client
+//! Client quotas while a request is served: usage is counted, the response says how long the client
 //! is to pause, and the connection is not read for so long (`ClientRequestQuotaManager`, KIP-219).
 
 use std::{
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::{
     base::Mono,
     metadata::Image,
-    net::Payer,
+    net::QuotaAccount,
     security::quota::{Limited, Quotas},
     server::context::{Broker, Caller},
 };
@@ -85,14 +85,14 @@ impl Allowance {
     }
 
     /// Whether this fetch gets a pause instead of records. A pause holds only the connection that
-    /// was told of it, so a new one must first wait for what its client has already read. Older ones
+    /// was notified, so a new one first waits for what its client has already read. Older ones
     /// have paused, and are always served: consumers that share a quota cannot starve each other.
     pub(crate) fn withholds_records(&self) -> bool {
         if self.is_first_fetch {
             self.spend(Limited::Consume, 0);
         }
         // Clients take an empty response for a pause only if it has a throttle time.
-        self.is_first_fetch && self.told().as_millis() > 0
+        self.is_first_fetch && self.reported_pause().as_millis() > 0
     }
 
     /// The most bytes that may be sent at once; `None` where they are not limited.
@@ -101,7 +101,7 @@ impl Allowance {
     }
 
     /// Counts `partitions` that are made or deleted. False if the client has used up its limit, and
-    /// knows how to be told so (`is_strict`).
+    /// understands that error (`is_strict`).
     pub(crate) fn may_mutate(&self, partitions: usize, is_strict: bool) -> bool {
         let who = (&self.user, &self.client);
         let done = self.quotas.mutate(self.image.quotas(), who, partitions as f64, self.now());
@@ -111,7 +111,7 @@ impl Allowance {
         done.is_ok() || !is_strict
     }
 
-    /// How long the client is to pause, as the answer is made: with the time of threads so far.
+    /// How long the client is to pause, as the response is built: with the time of threads so far.
     pub(super) fn pause(&self) -> Duration {
         let busy = {
             let mut used = self.used();
@@ -125,8 +125,8 @@ impl Allowance {
         used.pause
     }
 
-    /// How long the client was told to pause.
-    pub(super) fn told(&self) -> Duration {
+    /// The pause reported to the client.
+    pub(super) fn reported_pause(&self) -> Duration {
         self.used().pause
     }
 
@@ -151,8 +151,8 @@ impl Allowance {
     }
 }
 
-impl Payer for Allowance {
-    /// Counts as the time of threads, too, for what the client asks next (`recordNoThrottle`).
+impl QuotaAccount for Allowance {
+    /// Counts as the time of threads, too, for the client's next request (`recordNoThrottle`).
     fn sending_took(&self, busy: Duration) {
         self.record(Limited::Requests, busy.as_secs_f64() * 100.0);
     }

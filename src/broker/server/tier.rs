@@ -27,7 +27,7 @@ use crate::{
     pb::{controller::submit_request::Command, tier::Backup},
     replica::tiered::{
         Worker,
-        driver::{TierDriver, is_gone, is_janitor},
+        driver::{TierDriver, is_gone, runs_cleanup},
         order_driver::{NEEDS_DISCARD, Order},
     },
     tier::{
@@ -189,7 +189,7 @@ async fn clean_unknown_topics(
 ) -> Result<TierResponse, String> {
     let TierRequest { execute: executes, skip: discards, .. } = *request;
     let (mut response, host) = (TierResponse::default(), broker.tier_driver(tier));
-    if !is_janitor(&broker.image(), broker.node_id) {
+    if !runs_cleanup(&broker.image(), broker.node_id) {
         return Ok(response);
     }
     tier.check_deleter(broker.image().tiers()).await.map_err(|e| e.to_string())?;

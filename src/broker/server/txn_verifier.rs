@@ -1,6 +1,6 @@
-//! What a leader asks the coordinators of transactions before a transaction begins in one of its
+//! A leader's requests to transaction coordinators before a transaction begins in one of its
 //! partitions: whether the partition was added to it, or, of clients that leave it to the broker,
-//! to add it (KIP-890, `AddPartitionsToTxnManager.java`). One question is under way to a broker at
+//! to add it (KIP-890, `AddPartitionsToTxnManager.java`). One request is in flight to a broker at
 //! a time; what comes meanwhile goes together in the next.
 
 use std::{
@@ -15,7 +15,7 @@ use crate::{
     coordinator::partition_for,
     metadata::Image,
     net::{Credentials, NetError, PeerClient, PeerConfig},
-    replica::{partition::Refusal, table::Slot, txn::VerificationGuard},
+    replica::{partition::ApiError, table::Slot, txn::VerificationGuard},
     server::context::Broker,
     wire::{
         DecodeError, EncodeError,
@@ -72,14 +72,14 @@ pub(crate) struct Writer {
 }
 
 /// Whether a batch may be appended, and what it then brings.
-pub(crate) type Admission = Result<Option<VerificationGuard>, Refusal>;
+pub(crate) type Admission = Result<Option<VerificationGuard>, ApiError>;
 
 /// A partition with the sequence of the first record for it; -1 for a group's.
 pub(crate) type Wanted = (Arc<Slot>, i32);
 
 impl Writer {
-    /// Looks, without asking anybody, whether the transaction is open in the partitions: a guard
-    /// is worth nothing before [`Verifier::ask`].
+    /// Checks, without a request, whether the transaction is open in the partitions: a guard
+    /// is worth nothing before [`Verifier::verify`].
     pub(crate) fn begin(&self, broker: &Broker, wanted: &[Wanted]) -> Vec<Admission> {
         if broker.transactions.holds_writes(&self.transactional_id) {
             let refused = |_| Err(ErrorCode::CoordinatorLoadInProgress.into());
@@ -95,37 +95,37 @@ impl Writer {
     }
 }
 
-/// The questions. A cheap handle; clones share everything.
+/// The requests. A cheap handle; clones share everything.
 #[derive(Debug, Clone, Default)]
 pub struct Verifier {
     lines: Arc<Mutex<BTreeMap<NodeId, Line>>>,
     pub(super) hanging: Arc<super::hanging::LastSearch>,
 }
 
-/// What is to be asked of one broker.
+/// The pending requests to one broker.
 #[derive(Debug, Default)]
 struct Line {
     address: (Arc<str>, u16),
     /// How to come in there.
     credentials: Credentials,
-    waiting: Vec<Asked>,
-    /// Whether somebody asks.
+    waiting: Vec<PendingVerify>,
+    /// Whether a task is sending.
     running: bool,
     /// A connection that nobody uses now.
     peer: Option<PeerClient>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct PendingVerify {
     txn: AddPartitionsToTxnTransaction,
-    answer: oneshot::Sender<Answer>,
+    reply_tx: oneshot::Sender<VerifyResult>,
 }
 
-type Answer = Result<Vec<AddPartitionsToTxnTopicResult>, ErrorCode>;
+type VerifyResult = Result<Vec<AddPartitionsToTxnTopicResult>, ErrorCode>;
 
-/// Why a question has no answer.
+/// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
-enum Unanswered {
+enum NoResponse {
     #[error(transparent)]
     Net(#[from] NetError),
     #[error("failed to decode the response: {0}")]
@@ -135,26 +135,26 @@ enum Unanswered {
 }
 
 impl Verifier {
-    /// Asks the transaction's coordinator about those partitions of `wanted` for which `found` has
-    /// a guard, and puts errors in place of the guards it refuses.
-    pub(crate) async fn ask(
+    /// Queries the transaction's coordinator for the partitions of `wanted` for which `found` has
+    /// a guard, and puts errors in place of the guards it rejects.
+    pub(crate) async fn verify(
         &self,
         broker: &Broker,
         writer: &Writer,
         wanted: &[Wanted],
         found: &mut [Admission],
     ) {
-        let asked: Vec<_> = wanted
+        let pending: Vec<_> = wanted
             .iter()
             .zip(found)
             .filter(|(_, found)| matches!(found, Ok(Some(_))))
             .map(|((slot, _), found)| (slot, found))
             .collect();
-        if asked.is_empty() {
+        if pending.is_empty() {
             return;
         }
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for (slot, _) in &asked {
+        for (slot, _) in &pending {
             topics.entry(&slot.topic).or_default().push(slot.partition);
         }
         let topics = topics.into_iter().map(|(name, partitions)| AddPartitionsToTxnTopic {
@@ -168,15 +168,15 @@ impl Verifier {
             verify_only: writer.operation != Operation::Add,
             topics: topics.collect(),
         };
-        let answer = match coordinator(broker, &writer.transactional_id) {
+        let response = match coordinator(broker, &writer.transactional_id) {
             Some((node, address)) => {
-                let answer = self.enqueue(node, address, broker.credentials.clone(), txn);
-                answer.await.unwrap_or(Err(ErrorCode::NetworkException))
+                let response = self.enqueue(node, address, broker.credentials.clone(), txn);
+                response.await.unwrap_or(Err(ErrorCode::NetworkException))
             }
             None => Err(ErrorCode::CoordinatorNotAvailable),
         };
-        for (slot, found) in asked {
-            let code = match &answer {
+        for (slot, found) in pending {
+            let code = match &response {
                 Ok(topics) => code_of(topics, &slot.topic, slot.partition, writer.operation),
                 Err(code) => *code,
             };
@@ -196,34 +196,34 @@ impl Verifier {
         address: (Arc<str>, u16),
         credentials: Credentials,
         txn: AddPartitionsToTxnTransaction,
-    ) -> oneshot::Receiver<Answer> {
-        let (answer, receiver) = oneshot::channel();
+    ) -> oneshot::Receiver<VerifyResult> {
+        let (reply_tx, receiver) = oneshot::channel();
         let mut lines = self.lock();
         let line = lines.entry(node).or_default();
         (line.address, line.credentials) = (address, credentials);
-        line.waiting.push(Asked { txn, answer });
+        line.waiting.push(PendingVerify { txn, reply_tx });
         if !std::mem::replace(&mut line.running, true) {
             tokio::spawn(self.clone().run(node));
         }
         receiver
     }
 
-    /// Asks until there is nothing to ask.
+    /// Sends until nothing is pending.
     async fn run(self, node: NodeId) {
         let mut peer = self.lock().get_mut(&node).and_then(|line| line.peer.take());
         loop {
-            let (address, credentials, asked) = {
+            let (address, credentials, pending) = {
                 let mut lines = self.lock();
                 let line = lines.entry(node).or_default();
-                let asked = next(&mut line.waiting);
-                if asked.is_empty() {
+                let pending = next(&mut line.waiting);
+                if pending.is_empty() {
                     (line.running, line.peer) = (false, peer);
                     return;
                 }
-                (line.address.clone(), line.credentials.clone(), asked)
+                (line.address.clone(), line.credentials.clone(), pending)
             };
-            let (txns, answers): (Vec<_>, Vec<_>) =
-                asked.into_iter().map(|a| (a.txn, a.answer)).unzip();
+            let (txns, responses): (Vec<_>, Vec<_>) =
+                pending.into_iter().map(|a| (a.txn, a.reply_tx)).unzip();
             let ids: Vec<_> = txns.iter().map(|t| t.transactional_id.clone()).collect();
             let request = AddPartitionsToTxnRequest { transactions: txns, ..Default::default() };
             let config = PeerConfig { credentials, ..PeerConfig::new() };
@@ -232,26 +232,29 @@ impl Verifier {
                 peer = None;
                 tracing::debug!(coordinator = %node, "Failed to verify a transaction: {e}");
             });
-            for (id, answer) in ids.into_iter().zip(answers) {
+            for (id, reply) in ids.into_iter().zip(responses) {
                 // The client may have gone.
-                let _ = answer.send(answer_for(&id, &mut response));
+                let _ = reply.send(take_result(&id, &mut response));
             }
         }
     }
 }
 
-/// Takes what goes into one request: of each transaction one question.
-fn next(waiting: &mut Vec<Asked>) -> Vec<Asked> {
-    waiting.retain(|a| !a.answer.is_canceled());
+/// Takes what goes into one request: of each transaction one query.
+fn next(waiting: &mut Vec<PendingVerify>) -> Vec<PendingVerify> {
+    waiting.retain(|a| !a.reply_tx.is_canceled());
     let mut ids = BTreeSet::new();
     let (now, later) = std::mem::take(waiting)
         .into_iter()
-        .partition(|asked| ids.insert(asked.txn.transactional_id.clone()));
+        .partition(|pending| ids.insert(pending.txn.transactional_id.clone()));
     *waiting = later;
     now
 }
 
-fn answer_for(id: &str, response: &mut Result<AddPartitionsToTxnResponse, Unanswered>) -> Answer {
+fn take_result(
+    id: &str,
+    response: &mut Result<AddPartitionsToTxnResponse, NoResponse>,
+) -> VerifyResult {
     let Ok(response) = response else { return Err(ErrorCode::NetworkException) };
     match response.error_code {
         ErrorCode::None => {}
@@ -265,7 +268,7 @@ fn answer_for(id: &str, response: &mut Result<AddPartitionsToTxnResponse, Unansw
     found.ok_or(ErrorCode::NetworkException)
 }
 
-/// What a client is told of a partition.
+/// The client's error code for a partition.
 fn code_of(
     topics: &[AddPartitionsToTxnTopicResult],
     topic: &str,
@@ -296,48 +299,48 @@ fn coordinator(broker: &Broker, transactional_id: &str) -> Option<(NodeId, (Arc<
     Some((leader, (Arc::clone(&endpoint.host), endpoint.port)))
 }
 
-/// One question and its answer. A connection that was idle may turn out to be closed: then a new
+/// One request and its response. A connection that was idle may turn out to be closed: then a new
 /// one is tried.
 async fn converse(
     config: &PeerConfig,
     peer: &mut Option<PeerClient>,
     (host, port): &(Arc<str>, u16),
     request: &AddPartitionsToTxnRequest,
-) -> Result<AddPartitionsToTxnResponse, Unanswered> {
+) -> Result<AddPartitionsToTxnResponse, NoResponse> {
     let version = ADD_PARTITIONS_VERSION;
     let frame = || encode_request(0, Some("txn-verifier"), request, version);
     let reused = peer.take().filter(|p| p.address() == format!("{host}:{port}"));
     if let Some(mut reused) = reused
-        && let Ok(answer) = reused.call(frame()?).await
+        && let Ok(response) = reused.call(frame()?).await
     {
         *peer = Some(reused);
-        return Ok(decode_response(&answer, version)?.1);
+        return Ok(decode_response(&response, version)?.1);
     }
     let mut fresh = PeerClient::connect(host, *port, config).await?;
-    let answer = fresh.call(frame()?).await?;
+    let response = fresh.call(frame()?).await?;
     *peer = Some(fresh);
-    Ok(decode_response(&answer, version)?.1)
+    Ok(decode_response(&response, version)?.1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn asked(id: &str) -> (Asked, oneshot::Receiver<Answer>) {
-        let (answer, receiver) = oneshot::channel();
+    fn pending(id: &str) -> (PendingVerify, oneshot::Receiver<VerifyResult>) {
+        let (reply_tx, receiver) = oneshot::channel();
         let txn =
             AddPartitionsToTxnTransaction { transactional_id: id.to_owned(), ..Default::default() };
-        (Asked { txn, answer }, receiver)
+        (PendingVerify { txn, reply_tx }, receiver)
     }
 
     #[test]
     fn a_request_has_one_question_of_each_transaction_in_order() {
         let (mut waiting, _receivers): (Vec<_>, Vec<_>) =
-            ["a", "b", "a", "c"].map(asked).into_iter().unzip();
-        let (gone, receiver) = asked("d");
+            ["a", "b", "a", "c"].map(pending).into_iter().unzip();
+        let (gone, receiver) = pending("d");
         waiting.push(gone);
         drop(receiver);
-        let ids = |batch: Vec<Asked>| -> String {
+        let ids = |batch: Vec<PendingVerify>| -> String {
             batch.iter().map(|a| a.txn.transactional_id.as_str()).collect()
         };
         assert_eq!(ids(next(&mut waiting)), "abc");
@@ -345,10 +348,10 @@ mod tests {
         assert_eq!(ids(next(&mut waiting)), "");
     }
 
-    /// Answers each request on its own, in order; `None` closes the connection instead.
+    /// Handles each request on its own, in order; `None` closes the connection instead.
     async fn coordinator(
         listener: tokio::net::TcpListener,
-        mut answer: impl FnMut(AddPartitionsToTxnRequest) -> Option<AddPartitionsToTxnResponse>,
+        mut reply: impl FnMut(AddPartitionsToTxnRequest) -> Option<AddPartitionsToTxnResponse>,
     ) {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         loop {
@@ -360,7 +363,7 @@ mod tests {
                 let mut r = crate::wire::codec::Reader::new(&frame);
                 let header = crate::wire::frame::decode_request_header(&mut r).unwrap();
                 let request = crate::wire::message::Message::decode(&mut r, header.version);
-                let Some(response) = answer(request.unwrap()) else { break };
+                let Some(response) = reply(request.unwrap()) else { break };
                 let (id, version) = (header.correlation_id, header.version);
                 let chunks = crate::wire::frame::encode_response(id, &response, version).unwrap();
                 for chunk in chunks {
@@ -392,19 +395,19 @@ mod tests {
             Some(AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() })
         }));
         let verifier = Verifier::default();
-        let ask = |id: &str| {
-            let (asked, _) = asked(id);
-            verifier.enqueue(NodeId(1), address.clone(), Credentials::default(), asked.txn)
+        let send = |id: &str| {
+            let (pending, _) = pending(id);
+            verifier.enqueue(NodeId(1), address.clone(), Credentials::default(), pending.txn)
         };
-        let (a, b, c) = (ask("a"), ask("b"), ask("unknown"));
+        let (a, b, c) = (send("a"), send("b"), send("unknown"));
         assert_eq!(a.await.unwrap(), Ok(Vec::new()));
         assert_eq!(b.await.unwrap(), Ok(Vec::new()));
         assert_eq!(c.await.unwrap(), Err(ErrorCode::NetworkException), "without an answer");
-        assert_eq!(ask("again").await.unwrap(), Ok(Vec::new()));
+        assert_eq!(send("again").await.unwrap(), Ok(Vec::new()));
         assert_eq!(sizes.try_iter().collect::<Vec<_>>(), [3, 1]);
         task.abort();
         let _ = task.await;
-        assert_eq!(ask("gone").await.unwrap(), Err(ErrorCode::NetworkException));
+        assert_eq!(send("gone").await.unwrap(), Err(ErrorCode::NetworkException));
     }
 
     #[test]
@@ -417,15 +420,15 @@ mod tests {
             }],
         };
         use ErrorCode as E;
-        for (said, operation, told) in [
+        for (given, operation, reported) in [
             (E::None, Operation::Add, E::None),
             (E::ProducerFenced, Operation::Add, E::InvalidProducerEpoch),
             (E::TransactionAbortable, Operation::VerifyOld, E::InvalidTxnState),
             (E::TransactionAbortable, Operation::Verify, E::TransactionAbortable),
             (E::ConcurrentTransactions, Operation::Add, E::ConcurrentTransactions),
         ] {
-            assert_eq!(code_of(&[topic(said)], "t", 3, operation), told);
-            assert_eq!(code_of(&[topic(said)], "t", 4, operation), E::NetworkException);
+            assert_eq!(code_of(&[topic(given)], "t", 3, operation), reported);
+            assert_eq!(code_of(&[topic(given)], "t", 4, operation), E::NetworkException);
         }
     }
 

@@ -30,13 +30,13 @@ const GUESSES_MAX: usize = 1000;
 
 /// The identity that a connection has taken.
 #[derive(Debug)]
-pub(super) struct Acting {
+pub(super) struct Impersonation {
     pub(super) principal: Principal,
     pub(super) host: IpAddr,
     client_id: Arc<str>,
 }
 
-impl Acting {
+impl Impersonation {
     pub(super) fn admit(
         broker: &Broker,
         authorizer: Option<&Authorizer>,
@@ -112,7 +112,7 @@ fn node_logins(settings: &ServerConfig, image: &Image) -> Vec<NodeLogin> {
     let at_controllers =
         node_login(settings.controller_protocol, settings.controller_login().as_deref());
 
-    // Clients cannot ask a controller that is no broker, and it may have a user of its own.
+    // Clients cannot query a controller that is no broker, and it may have a user of its own.
     let nodes = image.brokers();
     let has_others = settings.controller_protocol != SecurityProtocol::Plaintext
         && nodes.controllers().any(|controller| nodes.get(controller.id).is_none());

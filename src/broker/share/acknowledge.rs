@@ -31,7 +31,7 @@ pub enum AckType {
 impl AckType {
     /// The type with this number.
     #[must_use]
-    pub const fn from_id(id: i8) -> Option<Self> {
+    pub(crate) const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 => Some(Self::Gap),
             1 => Some(Self::Accept),
@@ -58,7 +58,7 @@ impl AckBatch {
     /// Whether it can be read: a request that fails this is at fault as a whole
     /// (`KafkaApis.validateAcknowledgementBatches`).
     #[must_use]
-    pub fn is_sound(&self) -> bool {
+    pub(crate) fn is_sound(&self) -> bool {
         let Some(span) = self.last.checked_sub(self.first) else { return false };
         let each = i64::try_from(self.types.len()).unwrap_or(i64::MAX);
         self.first >= 0 && span >= 0 && (each == 1 || (each > 1 && span == each - 1))
@@ -86,7 +86,7 @@ impl AckBatch {
 pub struct Rejection {
     /// The error code of the response.
     pub code: ErrorCode,
-    /// The cause, if the code does not tell it.
+    /// The cause, if the code does not give it.
     pub message: Option<&'static str>,
 }
 
@@ -221,7 +221,7 @@ impl SharePartition {
         self.earliest = self.earliest.min(deadline);
     }
 
-    /// Changes what `member` has of the records from `first` to `last`, pending a write. Tells
+    /// Changes what `member` has of the records from `first` to `last`, pending a write. Returns
     /// whether there was something to change.
     fn change(
         &mut self,

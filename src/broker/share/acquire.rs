@@ -10,10 +10,10 @@ use super::{
 };
 use crate::base::{Mono, Offset};
 
-/// Records that were handed out fewer times than this are handed out as many as asked for.
+/// Records that were handed out fewer times than this are handed out as many as requested.
 const THROTTLED_FROM_MIN: i16 = 2;
 
-/// How far a member may get beyond the records it asked for (KIP-1206).
+/// How far a member may get beyond the records it requested (KIP-1206).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcquireMode {
     /// Up to the end of a batch.
@@ -25,7 +25,7 @@ pub enum AcquireMode {
 impl AcquireMode {
     /// The mode with this number.
     #[must_use]
-    pub const fn from_id(id: i8) -> Option<Self> {
+    pub(crate) const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 => Some(Self::BatchOptimized),
             1 => Some(Self::RecordLimit),
@@ -83,15 +83,15 @@ enum Piece {
 
 /// What one acquisition goes by.
 #[derive(Clone, Copy)]
-struct Terms<'a> {
-    ask: Acquire<'a>,
+struct AcquireOptions<'a> {
+    params: Acquire<'a>,
     deadline: Mono,
     delivery_limit: i16,
 }
 
-impl Terms<'_> {
+impl AcquireOptions<'_> {
     fn exact(&self) -> bool {
-        self.ask.mode == AcquireMode::RecordLimit
+        self.params.mode == AcquireMode::RecordLimit
     }
 
     /// From so many deliveries on fewer records are handed out at once: half of the limit, rounded
@@ -112,19 +112,19 @@ impl SharePartition {
     /// batch of the log, the whole batch is handed out, unless the mode forbids.
     pub fn acquire(
         &mut self,
-        ask: Acquire<'_>,
+        params: Acquire<'_>,
         settings: &ShareSettings,
         now: Mono,
     ) -> Vec<Acquired> {
-        let (Some(head), Some(tail)) = (ask.batches.first(), ask.batches.last()) else {
+        let (Some(head), Some(tail)) = (params.batches.first(), params.batches.last()) else {
             return Vec::new();
         };
-        let Some((mut room, last)) = self.room_for(&ask, tail.last, settings) else {
+        let Some((mut room, last)) = self.room_for(&params, tail.last, settings) else {
             return Vec::new();
         };
-        self.log_is_empty(ask.fetch_offset, head.base);
-        let terms = Terms {
-            ask,
+        self.log_is_empty(params.fetch_offset, head.base);
+        let opts = AcquireOptions {
+            params,
             deadline: now.after_ms(i64::from(settings.lock_duration_ms)),
             delivery_limit: settings.delivery_count_limit,
         };
@@ -136,14 +136,14 @@ impl SharePartition {
             }
             let before = out.len();
             match piece {
-                Piece::Hole(first, last) => self.acquire_new(&terms, first, last, room, &mut out),
+                Piece::Hole(first, last) => self.acquire_new(&opts, first, last, room, &mut out),
                 Piece::Known(first, last, batch_len) => {
-                    let throttled = self.most_deliveries(first, last) >= terms.throttled_from();
+                    let throttled = self.most_deliveries(first, last) >= opts.throttled_from();
                     if throttled && !out.is_empty() {
                         room = 0;
                         break;
                     }
-                    self.acquire_known(&terms, first, last, batch_len, room, &mut out);
+                    self.acquire_known(&opts, first, last, batch_len, room, &mut out);
                     if throttled && out.len() > before {
                         room = 0;
                         break;
@@ -154,25 +154,25 @@ impl SharePartition {
         }
         let first = first.max(self.next);
         if room > 0 && first <= last {
-            self.acquire_new(&terms, first, last, room, &mut out);
+            self.acquire_new(&opts, first, last, room, &mut out);
         }
         if !out.is_empty() {
-            self.earliest = self.earliest.min(terms.deadline);
+            self.earliest = self.earliest.min(opts.deadline);
         }
-        self.drop_aborted(ask.aborted, &mut out);
+        self.drop_aborted(params.aborted, &mut out);
         self.advance();
         out
     }
 
-    /// How many records may be acquired, and up to where: new ones only while there is room for
+    /// How many records may be acquired, and up to where: new ones only while there is capacity for
     /// locks, others in any case (`lastOffsetAndMaxRecordsToAcquire`).
     fn room_for(
         &self,
-        ask: &Acquire<'_>,
+        params: &Acquire<'_>,
         last: Offset,
         settings: &ShareSettings,
     ) -> Option<(i64, Offset)> {
-        let wanted = i64::from(ask.max_records);
+        let wanted = i64::from(params.max_records);
         if wanted <= 0 || last < self.start {
             return None;
         }
@@ -180,7 +180,7 @@ impl SharePartition {
         if room > 0 {
             return Some((room, last));
         }
-        let known = self.next - ask.fetch_offset;
+        let known = self.next - params.fetch_offset;
         (known > 0).then(|| (wanted.min(known), last.min(self.next - 1)))
     }
 
@@ -214,15 +214,15 @@ impl SharePartition {
     /// of the log do.
     fn acquire_new(
         &mut self,
-        terms: &Terms<'_>,
+        opts: &AcquireOptions<'_>,
         first: Offset,
         last: Offset,
         max: i64,
         out: &mut Vec<Acquired>,
     ) {
-        let ask = &terms.ask;
+        let params = &opts.params;
         // Nobody gets what the log does not have.
-        let Some(head) = ask.batches.iter().find(|b| b.last >= first) else { return };
+        let Some(head) = params.batches.iter().find(|b| b.last >= first) else { return };
         let (gap, first) = (first, first.max(head.base));
         if first > last {
             return;
@@ -230,21 +230,21 @@ impl SharePartition {
         let mut to = last;
         if max < last - first + 1 {
             let wanted = first + max - 1;
-            let holder = ask.batches.iter().find(|b| b.base <= wanted && wanted <= b.last);
+            let holder = params.batches.iter().find(|b| b.base <= wanted && wanted <= b.last);
             to = holder.map_or(wanted, |b| b.last).min(last);
         }
-        let size = i64::from(ask.batch_size.max(1));
+        let size = i64::from(params.batch_size.max(1));
         let mut from = first;
-        if !terms.exact() && to - first + 1 > size {
-            for batch in ask.batches.iter().take_while(|b| b.base <= to) {
+        if !opts.exact() && to - first + 1 > size {
+            for batch in params.batches.iter().take_while(|b| b.base <= to) {
                 if batch.base - from >= size {
-                    out.push(self.add_batch(terms, from, batch.base - 1, batch.base - 1));
+                    out.push(self.add_batch(opts, from, batch.base - 1, batch.base - 1));
                     from = batch.base;
                 }
             }
         }
-        let acquired_to = if terms.exact() { to.min(first + max - 1) } else { to };
-        out.push(self.add_batch(terms, from, to, acquired_to));
+        let acquired_to = if opts.exact() { to.min(first + max - 1) } else { to };
+        out.push(self.add_batch(opts, from, to, acquired_to));
         self.fill_holes(gap, to);
         self.next = self.next.max(to + 1);
         // Below the first record that is there, the log has none.
@@ -257,7 +257,7 @@ impl SharePartition {
     /// A batch from `first` to `last`, whose records up to `acquired_to` the member has.
     fn add_batch(
         &mut self,
-        terms: &Terms<'_>,
+        opts: &AcquireOptions<'_>,
         first: Offset,
         last: Offset,
         acquired_to: Offset,
@@ -265,8 +265,8 @@ impl SharePartition {
         self.batches.insert(first, last);
         let run = Run {
             state: RecordState::Acquired,
-            member: Some(Arc::clone(terms.ask.member)),
-            deadline: terms.deadline,
+            member: Some(Arc::clone(opts.params.member)),
+            deadline: opts.deadline,
             ..Run::free(acquired_to, RecordState::Acquired, 1)
         };
         self.runs.0.insert(first, run);
@@ -283,27 +283,27 @@ impl SharePartition {
     /// once, and on their last chance each is alone.
     fn acquire_known(
         &mut self,
-        terms: &Terms<'_>,
+        opts: &AcquireOptions<'_>,
         first: Offset,
         last: Offset,
         batch_len: i64,
         max: i64,
         out: &mut Vec<Acquired>,
     ) {
-        let mut left = if terms.exact() { max } else { i64::MAX };
+        let mut left = if opts.exact() { max } else { i64::MAX };
         let (mut count, mut throttled) = (0, false);
         let mut at = first;
         while at <= last && left > 0 {
             let run = self.runs.within(at, last).find(|(_, run)| run.is_free());
             let Some((from, run)) = run else { break };
             let (to, deliveries) = (run.last.min(last), run.deliveries);
-            let last_chance = terms.is_last_chance(deliveries);
+            let last_chance = opts.is_last_chance(deliveries);
             if last_chance && count > 0 {
                 break;
             }
-            if deliveries >= terms.throttled_from() && !throttled {
+            if deliveries >= opts.throttled_from() && !throttled {
                 throttled = true;
-                let halvings = u32::from((deliveries - terms.throttled_from()).unsigned_abs()) + 1;
+                let halvings = u32::from((deliveries - opts.throttled_from()).unsigned_abs()) + 1;
                 let most = batch_len.checked_shr(halvings).unwrap_or(0).max(1);
                 left = left.min(most - count);
             }
@@ -315,8 +315,8 @@ impl SharePartition {
             for (_, run) in self.runs.within(from, to) {
                 run.state = RecordState::Acquired;
                 run.deliveries = run.deliveries.saturating_add(1);
-                run.member = Some(Arc::clone(terms.ask.member));
-                run.deadline = terms.deadline;
+                run.member = Some(Arc::clone(opts.params.member));
+                run.deadline = opts.deadline;
             }
             let new = Acquired { first: from, last: to, deliveries: deliveries.saturating_add(1) };
             match out.last_mut().filter(|_| count > 0) {
@@ -341,16 +341,16 @@ impl SharePartition {
                 }
             }
             let all = std::mem::take(out);
-            for got in all {
-                if got.last < first || got.first > last {
-                    out.push(got);
+            for actual in all {
+                if actual.last < first || actual.first > last {
+                    out.push(actual);
                     continue;
                 }
-                if got.first < first {
-                    out.push(Acquired { last: first - 1, ..got });
+                if actual.first < first {
+                    out.push(Acquired { last: first - 1, ..actual });
                 }
-                if got.last > last {
-                    out.push(Acquired { first: last + 1, ..got });
+                if actual.last > last {
+                    out.push(Acquired { first: last + 1, ..actual });
                 }
             }
         }

@@ -109,7 +109,7 @@ fn before_corrupt(valid: Vec<LogBatch>, cause: BatchError) -> Result<Vec<LogBatc
     }
 }
 
-/// Whether this control batch aborts a transaction: its first record tells.
+/// Whether this control batch aborts a transaction, per its first record.
 fn aborts(header: &BatchHeader, bytes: &[u8]) -> bool {
     let body = bytes.get(BATCH_HEADER_BYTES..).unwrap_or_default();
     let first = Records::new(body, header.records_count).next();
@@ -140,7 +140,7 @@ pub fn aborted(batches: &[LogBatch], aborted: &[AbortedTxn]) -> Vec<(Offset, Off
 /// Of the bytes of `batches`, those of the batches that have records from `first` to `last`: how many
 /// stand before them, and how many they are.
 #[must_use]
-pub fn cut(batches: &[LogBatch], first: Offset, last: Offset) -> (usize, usize) {
+pub(crate) fn cut(batches: &[LogBatch], first: Offset, last: Offset) -> (usize, usize) {
     let before: usize = batches.iter().take_while(|b| b.last < first).map(|b| b.size).sum();
     let wanted = batches.iter().filter(|b| b.last >= first && b.base <= last);
     (before, wanted.map(|b| b.size).sum())
@@ -148,7 +148,7 @@ pub fn cut(batches: &[LogBatch], first: Offset, last: Offset) -> (usize, usize) 
 
 /// The runs of `slices` from byte `skip` on, `len` bytes.
 #[must_use]
-pub fn part_of(slices: &[FileSlice], mut skip: usize, mut len: usize) -> Vec<FileSlice> {
+pub(crate) fn part_of(slices: &[FileSlice], mut skip: usize, mut len: usize) -> Vec<FileSlice> {
     let mut out = Vec::new();
     for slice in slices {
         let passed = skip.min(slice.len);

@@ -18,7 +18,7 @@ use crate::{
         read::read_driver::{Pass, Seen, Waits},
         wake_up::WakeUp,
     },
-    sched::turn,
+    sched::time_slice,
 };
 
 /// Looks at one partition in a row, as long as what was read is for nobody.
@@ -26,12 +26,12 @@ const LOOKS_MAX: usize = 16;
 
 /// A request for records.
 #[derive(Debug, Clone)]
-pub struct ShareFetchAsk {
+pub struct ShareFetchParams {
     /// Whose.
     pub session: SessionKey,
     /// From where; those that come first are read first.
     pub partitions: Vec<PartitionKey>,
-    /// Fewer bytes are not worth an answer before the time is over.
+    /// Fewer bytes are not worth a response before the time is over.
     pub bytes_min: usize,
     /// More bytes are not sent, unless a single batch is longer.
     pub bytes_max: usize,
@@ -45,14 +45,14 @@ pub struct ShareFetchAsk {
 
 /// Records that were acquired, and where they are.
 #[derive(Debug, Clone, Default)]
-pub struct Got {
+pub struct AcquiredSlice {
     /// Whole batches, in which the records are.
     pub records: Vec<FileSlice>,
     /// The records.
     pub acquired: Vec<Acquired>,
 }
 
-impl Got {
+impl AcquiredSlice {
     /// How many records.
     fn count(&self) -> i64 {
         self.acquired.iter().map(Acquired::count).sum()
@@ -67,17 +67,17 @@ impl Got {
 #[derive(Debug)]
 struct Part {
     key: PartitionKey,
-    /// Whether it was loaded anew for this request, which is done once.
+    /// Whether it was reloaded for this request, which is done once.
     reloaded: bool,
     slot: Option<Arc<Slot>>,
-    /// Whether so much of what was read is for nobody that the client may as well ask again.
+    /// Whether so much of what was read is for nobody that the client may as well retry.
     fruitless: bool,
-    result: Result<Got, ErrorCode>,
+    result: Result<AcquiredSlice, ErrorCode>,
 }
 
 impl Part {
     fn has_records(&self) -> bool {
-        self.result.as_ref().is_ok_and(|got| !got.acquired.is_empty())
+        self.result.as_ref().is_ok_and(|actual| !actual.acquired.is_empty())
     }
 }
 
@@ -85,7 +85,7 @@ impl Part {
 #[derive(Debug)]
 pub struct ShareFetch {
     all: SharePartitions,
-    ask: ShareFetchAsk,
+    params: ShareFetchParams,
     parts: Vec<Part>,
     wake_up: Arc<WakeUp>,
     request: u64,
@@ -96,21 +96,21 @@ pub struct ShareFetch {
 impl SharePartitions {
     /// Begins a fetch, and looks for the first time.
     #[must_use]
-    pub fn fetch(&self, ask: ShareFetchAsk) -> (ShareFetch, Seen) {
+    pub fn fetch(&self, params: ShareFetchParams) -> (ShareFetch, Seen) {
         let part = |key: &PartitionKey| Part {
             key: *key,
             reloaded: false,
             slot: None,
             fruitless: false,
-            result: Ok(Got::default()),
+            result: Ok(AcquiredSlice::default()),
         };
         let wake_up = WakeUp::new();
         let mut fetch = ShareFetch {
             all: self.clone(),
-            parts: ask.partitions.iter().map(part).collect(),
+            parts: params.partitions.iter().map(part).collect(),
             request: wake_up.begin_request(),
             wake_up,
-            ask,
+            params,
             cold: Vec::new(),
         };
         let seen = fetch.look(Pass::default());
@@ -120,17 +120,17 @@ impl SharePartitions {
 
 impl ShareFetch {
     /// Looks at the partitions that may have something. Records that were acquired and errors are
-    /// an answer, once nothing is left on disk that could be read.
+    /// a response, once nothing is left on disk that could be read.
     fn look(&mut self, pass: Pass) -> Seen {
-        if self.ask.records_max <= 0 || self.ask.bytes_max == 0 || self.parts.is_empty() {
+        if self.params.records_max <= 0 || self.params.bytes_max == 0 || self.parts.is_empty() {
             return Seen::Enough;
         }
-        let settings = self.all.settings_of(&self.ask.session.group);
+        let settings = self.all.settings_of(&self.params.session.group);
         let now = self.all.inner.clock.now();
         // Without news it is the first look, or one at what was on disk only. Many a little makes
         // enough, and in the end little does.
         let news: BTreeSet<u64> = pass.news.into_iter().collect();
-        let all = news.is_empty() || pass.is_last || self.ask.bytes_min > 1;
+        let all = news.is_empty() || pass.is_last || self.params.bytes_min > 1;
         let mut ready = Vec::new();
         for at in 0..self.parts.len() {
             let may_have = !self.parts[at].has_records() && (all || news.contains(&id(at)));
@@ -141,11 +141,11 @@ impl ShareFetch {
         // Of an earlier look, which found others on disk only.
         let had = self.parts.iter().filter_map(|p| p.result.as_ref().ok());
         let (mut records, mut bytes) =
-            had.fold((0, 0), |(r, b), got| (r + got.count(), b + got.len()));
-        let few = !pass.is_last && self.ask.bytes_min > 1 && records == 0;
+            had.fold((0, 0), |(r, b), actual| (r + actual.count(), b + actual.len()));
+        let few = !pass.is_last && self.params.bytes_min > 1 && records == 0;
         let reading = Reading {
             from: 0,
-            max_bytes: (self.ask.bytes_max / ready.len().max(1)).max(1),
+            max_bytes: (self.params.bytes_max / ready.len().max(1)).max(1),
             at_least_one: true,
             isolation: match settings.read_committed {
                 true => Isolation::ReadCommitted,
@@ -157,19 +157,20 @@ impl ShareFetch {
             ready.clear();
         }
         for at in ready {
-            let left = i64::from(self.ask.records_max) - records;
+            let left = i64::from(self.params.records_max) - records;
             let Ok(left @ 1..) = i32::try_from(left) else { break };
             let reading = Reading { at_least_one: bytes == 0, ..reading };
             let result = self.acquire(at, reading, left, &settings, now);
-            if let Ok(got) = &result {
-                (records, bytes) = (records + got.count(), bytes + got.len());
+            if let Ok(actual) = &result {
+                (records, bytes) = (records + actual.count(), bytes + actual.len());
             }
             self.parts[at].result = result;
         }
-        let is_answer = records > 0 || self.parts.iter().any(|p| p.fruitless || p.result.is_err());
+        let is_complete =
+            records > 0 || self.parts.iter().any(|p| p.fruitless || p.result.is_err());
         match std::mem::take(&mut self.cold) {
             cold if !cold.is_empty() => Seen::Cold(cold),
-            _ if is_answer => Seen::Enough,
+            _ if is_complete => Seen::Enough,
             _ => Seen::Little,
         }
     }
@@ -180,20 +181,20 @@ impl ShareFetch {
         let mut waits = Waits::new(&wake_up, request, wait);
         while let Some(pass) = waits.next_pass(seen).await {
             let keys = || self.parts.iter().map(|part| part.key);
-            turn::wait_while(|| self.all.inner.replicas.is_any_congested(keys())).await;
+            time_slice::wait_while(|| self.all.inner.replicas.is_any_congested(keys())).await;
             seen = self.look(pass);
         }
     }
 
     /// What became of each partition.
-    pub fn done(self) -> impl Iterator<Item = (PartitionKey, Result<Got, ErrorCode>)> {
+    pub fn done(self) -> impl Iterator<Item = (PartitionKey, Result<AcquiredSlice, ErrorCode>)> {
         self.parts.into_iter().map(|p| (p.key, p.result))
     }
 
     /// Whether a partition may have something to acquire. It wakes the fetch from now on if not.
     fn is_ready(&mut self, at: usize, settings: &ShareSettings) -> bool {
         let (wake_up, inner) = (Arc::clone(&self.wake_up), Arc::clone(&self.all.inner));
-        let group = Arc::clone(&self.ask.session.group);
+        let group = Arc::clone(&self.params.session.group);
         let part = &mut self.parts[at];
         loop {
             let found = match part.slot.take() {
@@ -230,7 +231,7 @@ impl ShareFetch {
         }
     }
 
-    /// Whether there are as many bytes to read as are worth an answer. All wake the fetch if not.
+    /// Whether there are as many bytes to read as are worth a response. All wake the fetch if not.
     fn has_enough(&mut self, ready: &[usize], reading: Reading, now: Now) -> bool {
         let mut available = 0_usize;
         for &at in ready {
@@ -243,12 +244,12 @@ impl ShareFetch {
                 Ok(found) if found.marks.has(from) => {
                     available = available.saturating_add(found.available)
                 }
-                // Let the answer tell, or the log start be taken over.
+                // Let the response report it, or the log start be taken over.
                 Ok(_) | Err(_) => return true,
             }
             state.waiting.add(&self.wake_up, id(at));
         }
-        available >= self.ask.bytes_min
+        available >= self.params.bytes_min
     }
 
     /// Reads one partition and acquires what is there. It wakes the fetch from now on if there is nothing.
@@ -259,10 +260,10 @@ impl ShareFetch {
         records_max: i32,
         settings: &ShareSettings,
         now: Now,
-    ) -> Result<Got, ErrorCode> {
-        let Some(slot) = self.parts[at].slot.clone() else { return Ok(Got::default()) };
+    ) -> Result<AcquiredSlice, ErrorCode> {
+        let Some(slot) = self.parts[at].slot.clone() else { return Ok(AcquiredSlice::default()) };
         let mut state = slot.lock();
-        let (mut got, mut looks) = (Got::default(), 0);
+        let (mut actual, mut looks) = (AcquiredSlice::default(), 0);
         while looks < LOOKS_MAX {
             looks += 1;
             let Role::Active(partition) = &mut state.role else { break };
@@ -273,25 +274,25 @@ impl ShareFetch {
             let found = self.read(at, slot.leader_epoch, reading, false, now)?;
             if found.len > 0 {
                 let may_wait = reading.may_wait;
-                got = self.take(partition, found, may_wait, records_max, settings, now)?;
+                actual = self.take(partition, found, may_wait, records_max, settings, now)?;
             } else if !found.marks.has(reading.from) {
                 partition.log_starts_at(found.marks.log_start);
             } else {
                 break;
             }
-            if !got.acquired.is_empty() || partition.next_fetch_offset() == reading.from {
+            if !actual.acquired.is_empty() || partition.next_fetch_offset() == reading.from {
                 looks = 0;
                 break;
             }
         }
         let fruitless = looks == LOOKS_MAX;
-        if got.acquired.is_empty() {
+        if actual.acquired.is_empty() {
             state.waiting.add(&self.wake_up, id(at));
         }
         self.all.inner.settle(&slot, &mut state);
         drop(state);
         self.parts[at].fruitless = fruitless;
-        Ok(got)
+        Ok(actual)
     }
 
     /// What the log has; nothing if the disk would have to be waited for. Where there is nothing it
@@ -307,7 +308,7 @@ impl ShareFetch {
         let (replicas, key) = (&self.all.inner.replicas, self.parts[at].key);
         let wakes = (&self.wake_up, id(at));
         let found = replicas.read_for_share(key, leader_epoch, reading, wakes, listen, now);
-        let mut found = found.map_err(|refusal| refusal.code)?;
+        let mut found = found.map_err(|rejection| rejection.code)?;
         self.cold.extend(found.cold.take());
         Ok(found)
     }
@@ -321,10 +322,10 @@ impl ShareFetch {
         records_max: i32,
         settings: &ShareSettings,
         now: Now,
-    ) -> Result<Got, ErrorCode> {
+    ) -> Result<AcquiredSlice, ErrorCode> {
         let aborted = found.aborted.unwrap_or_default();
         let fetch_offset = partition.next_fetch_offset();
-        // New records are acquired behind those in flight, and at most as many as are asked for.
+        // New records are acquired behind those in flight, and at most as many as are requested.
         let (known_to, most) = (partition.next_offset(), i64::from(records_max));
         let mut new_from = None;
         let markers = !aborted.is_empty();
@@ -338,10 +339,10 @@ impl ShareFetch {
         let batches = match batches {
             Err(Unread::Cold(slice)) => {
                 self.cold.push(slice);
-                return Ok(Got::default());
+                return Ok(AcquiredSlice::default());
             }
             Err(Unread::Failed(e)) if e.kind() == std::io::ErrorKind::InvalidData => {
-                let group = &*self.ask.session.group;
+                let group = &*self.params.session.group;
                 tracing::error!(
                     group,
                     "Failed to read offset {fetch_offset} for a share fetch: {e}"
@@ -352,9 +353,9 @@ impl ShareFetch {
         };
         let acquired = partition.acquire(
             Acquire {
-                member: &self.ask.session.member,
-                mode: self.ask.mode,
-                batch_size: self.ask.batch_size,
+                member: &self.params.session.member,
+                mode: self.params.mode,
+                batch_size: self.params.batch_size,
                 max_records: records_max,
                 fetch_offset,
                 batches: &batches,
@@ -364,10 +365,10 @@ impl ShareFetch {
             now.mono,
         );
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
-            return Ok(Got::default());
+            return Ok(AcquiredSlice::default());
         };
         let (skip, len) = batches::cut(&batches, first.first, last.last);
-        Ok(Got { records: batches::part_of(&found.slices, skip, len), acquired })
+        Ok(AcquiredSlice { records: batches::part_of(&found.slices, skip, len), acquired })
     }
 }
 

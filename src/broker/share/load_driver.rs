@@ -1,9 +1,9 @@
 //! Loads a share partition from the share coordinator (`SharePartition.maybeInitialize`). May wait.
 //!
-//! Nobody tells a leader that a group's offsets were altered or deleted. That happens only while
+//! Nobody notifies a leader that a group's offsets were altered or deleted. That happens only while
 //! the group is empty, but the session of a hung member outlives its membership, and keeps the
 //! share partition loaded. So a member that adds a partition to its session acquires nothing until
-//! the share coordinator was asked again. An idle share partition is loaded again. One with locks
+//! the share coordinator was queried again. An idle share partition is loaded again. One with locks
 //! or unwritten changes is kept unless its state epoch is stale, which every reset makes it.
 
 use std::{
@@ -15,7 +15,7 @@ use std::{
 use super::{
     partition::SharePartition,
     settings::OffsetReset,
-    table_driver::{Inner, Role, Slot, told_to_members},
+    table_driver::{Inner, Role, Slot, member_error},
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Offset},
@@ -23,7 +23,7 @@ use crate::{
     replica::partition::Isolation,
 };
 
-/// The pause before an unavailable share coordinator is asked again.
+/// The pause before an unavailable share coordinator is retried.
 const VERIFY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state epoch and the leader epoch that an offset was resolved in.
@@ -51,7 +51,7 @@ impl ResetOffsets {
     }
 }
 
-/// Asks the share coordinator, once.
+/// Queries the share coordinator, once.
 pub(super) async fn load(inner: Arc<Inner>, slot: Arc<Slot>) {
     // Whoever lets go of what is led no longer may have come before it stood in the table.
     if !inner.leads(&slot) {
@@ -59,7 +59,7 @@ pub(super) async fn load(inner: Arc<Inner>, slot: Arc<Slot>) {
         return;
     }
     let read = inner.persister.read(slot.key.clone(), slot.leader_epoch).await;
-    let loaded = read.map_err(told_to_members).and_then(|kept| {
+    let loaded = read.map_err(member_error).and_then(|kept| {
         if kept.start_offset >= 0 {
             return Ok((SharePartition::load(&kept, -1, slot.leader_epoch)?, None));
         }
@@ -96,7 +96,7 @@ pub(super) async fn load(inner: Arc<Inner>, slot: Arc<Slot>) {
 async fn verify(inner: Arc<Inner>, slot: Arc<Slot>, state_epoch: i32) {
     while matches!(slot.lock().role, Role::Active(_)) {
         let summary = inner.persister.summary(slot.key.clone(), slot.leader_epoch).await;
-        match summary.map_err(told_to_members) {
+        match summary.map_err(member_error) {
             Ok(summary) if summary.state_epoch == state_epoch => {
                 let mut state = slot.lock();
                 state.is_unverified = false;

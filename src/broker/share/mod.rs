@@ -3,9 +3,9 @@
 //!
 //! One partition as one share group consumes it is a [`partition::SharePartition`]: a pure machine
 //! over runs of records with one delivery state (`runs`). It acquires (`acquire`), takes
-//! acknowledgements (`acknowledge`), and gives what changed as [`ShareWrite`]s, which the shell
+//! acknowledgements (`acknowledge`), and gives what changed as [`ShareWrite`]s, which the driver
 //! takes to the share coordinator through [`SharePersister`]. `session` knows what members fetch.
-//! `table_driver` is the shell: it loads share partitions when they are first fetched from
+//! `table_driver` loads share partitions when they are first fetched from
 //! (`load_driver`), lets locks expire, and lets go of what is led no longer; `fetch_driver` has
 //! `replica` read logs, and acquires. What is given up goes to the group's dead-letter queue first
 //! (`dead_letters`).
@@ -29,9 +29,9 @@ mod partition_model_test;
 mod partition_test;
 pub mod removed_partitions;
 mod runs;
-pub mod session;
+pub(crate) mod session;
 pub mod settings;
 mod stats;
-pub mod table_driver;
+pub(crate) mod table_driver;
 
 pub use table_driver::SharePartitions;

@@ -1,16 +1,16 @@
 //! A partition as one share group consumes it (`SharePartition.java`, KIP-932): which records are
-//! handed out, to whom, until when, and which are finished with. Pure; the shell holds its lock.
+//! handed out, to whom, until when, and which are finished with. Pure; the driver holds its lock.
 //!
 //! ```text
 //!   start                                next
 //!     │ finished │ acquired │ hole │ free │   not yet looked at …
 //! ```
 //! From `start` to `next` lie the records in flight: in runs of one state each, in *holes* of which
-//! an earlier leader kept nothing (they were acquired when it went, and are handed out anew), and in
-//! gaps where the log has no records. What is finished at the front moves `start`. A change that a
-//! member asks for is *pending* until it is written; one write is under way at a time, and the next
-//! carries all that came meanwhile. Acquisition is not written: who is given a record that nobody
-//! finishes gets it again.
+//! an earlier leader kept nothing (they were acquired when it went, and are handed out again), and
+//! in gaps where the log has no records. What is finished at the front moves `start`. A change that
+//! a member requests is *pending* until it is written; one write is under way at a time, and the
+//! next carries all that came meanwhile. Acquisition is not written: who is given a record that
+//! nobody finishes gets it again.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::{
     coordinator::share_state::persister::{ShareState, ShareWrite, StateBatch},
 };
 
-/// The number of a write; whoever waits for it is answered when it ends.
+/// The number of a write; whoever waits for it is notified when it ends.
 pub type WriteNo = u64;
 
 /// The changes that wait to be written, and those that are being written.
@@ -131,7 +131,7 @@ impl SharePartition {
 
     /// Records from the start offset to the last that was handed out.
     #[must_use]
-    pub fn in_flight(&self) -> i64 {
+    pub(crate) fn in_flight(&self) -> i64 {
         self.next - self.start
     }
 
@@ -152,7 +152,7 @@ impl SharePartition {
     }
 
     /// Whether some record could be acquired: one that is free again, or a new one while there is
-    /// room for locks.
+    /// capacity for locks.
     pub fn can_acquire(&mut self, settings: &ShareSettings) -> bool {
         self.next_fetch_offset() != self.next
             || self.in_flight() < i64::from(settings.max_record_locks)
@@ -216,7 +216,7 @@ impl SharePartition {
         self.fill_holes(Offset::MIN, offset - 1);
     }
 
-    /// Moves the start offset over what is finished. Tells whether it moved.
+    /// Moves the start offset over what is finished. Returns whether it moved.
     pub(super) fn advance(&mut self) -> bool {
         let before = self.start;
         let hole = self.holes.first_key_value().map_or(Offset::MAX, |(first, _)| *first);
@@ -241,8 +241,8 @@ impl SharePartition {
         self.earliest
     }
 
-    /// Gives up locks that have ended. Tells whether records became free, or the start offset moved.
-    /// What changed counts at once, and is to be written.
+    /// Gives up locks that have ended. Returns whether records became free, or the start offset
+    /// moved. What changed applies at once, and is to be written.
     pub fn on_deadline(&mut self, settings: &ShareSettings, now: Mono) -> bool {
         if now < self.earliest {
             return false;
@@ -364,15 +364,15 @@ impl SharePartition {
         Some(write)
     }
 
-    /// What is to go to the group's dead-letter queue. Each is answered by
+    /// What is to go to the group's dead-letter queue. Each is completed by
     /// [`SharePartition::letters_sent`].
-    pub fn take_letters(&mut self) -> Vec<DeadLetters> {
+    pub(crate) fn take_letters(&mut self) -> Vec<DeadLetters> {
         std::mem::take(&mut self.letters)
     }
 
     /// These records are in the queue, or cannot get there: they are finished with, once that is
     /// written.
-    pub fn letters_sent(&mut self, letters: &DeadLetters) {
+    pub(crate) fn letters_sent(&mut self, letters: &DeadLetters) {
         let (first, last) = (letters.first.max(self.start), letters.last);
         if first > last {
             return;

@@ -143,7 +143,7 @@ impl World {
             self.log.iter().filter(|b| b.last >= fetch_offset).take(most).copied().collect();
         let who = self.seeded.below(MEMBERS.len());
         let exact = self.seeded.one_in(2);
-        let ask = Acquire {
+        let params = Acquire {
             member: &Arc::from(MEMBERS[who]),
             mode: if exact { AcquireMode::RecordLimit } else { AcquireMode::BatchOptimized },
             batch_size: i32::try_from(1 + self.below(30)).unwrap(),
@@ -152,14 +152,14 @@ impl World {
             batches: &batches,
             aborted: &[],
         };
-        let got = self.partition.acquire(ask, &self.settings, self.now.mono);
+        let actual = self.partition.acquire(params, &self.settings, self.now.mono);
         let until = self.now.mono.after_ms(1000);
         let mut count = 0;
-        for pair in got.windows(2) {
-            assert!(pair[0].last < pair[1].first, "{got:?}");
+        for pair in actual.windows(2) {
+            assert!(pair[0].last < pair[1].first, "{actual:?}");
         }
-        for a in &got {
-            assert!(a.first <= a.last, "{got:?}");
+        for a in &actual {
+            assert!(a.first <= a.last, "{actual:?}");
             count += a.count();
             for at in a.first..=a.last {
                 // Gaps of the log are handed out, too; the member says that they are.
@@ -173,7 +173,7 @@ impl World {
             }
         }
         if exact {
-            assert!(count <= i64::from(ask.max_records), "{got:?} of {ask:?}");
+            assert!(count <= i64::from(params.max_records), "{actual:?} of {params:?}");
         }
     }
 
@@ -204,10 +204,10 @@ impl World {
         let all_own = named.iter().all(|at| own.contains(at));
         let member = MEMBERS[who].into();
         let acks = [ack.clone()];
-        let got = self.partition.acknowledge(&member, &acks, &self.settings, self.now);
-        let expected = if whole { got.is_ok() == all_own } else { got.is_err() || all_own };
-        assert!(expected, "{got:?} of {ack:?}, start {start}");
-        let Ok(write) = got else { return };
+        let actual = self.partition.acknowledge(&member, &acks, &self.settings, self.now);
+        let expected = if whole { actual.is_ok() == all_own } else { actual.is_err() || all_own };
+        assert!(expected, "{actual:?} of {ack:?}, start {start}");
+        let Ok(write) = actual else { return };
         for at in named {
             let kind = match ack.types[..] {
                 [all] => all,

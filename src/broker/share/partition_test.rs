@@ -59,7 +59,7 @@ impl Member {
         let batches: Vec<_> = log.iter().filter(|b| b.last >= fetch_offset).copied().collect();
         let (member, batch_size) = (&self.0, 10);
         let max_records = max;
-        let ask = Acquire {
+        let params = Acquire {
             member,
             mode,
             batch_size,
@@ -68,8 +68,9 @@ impl Member {
             batches: &batches,
             aborted,
         };
-        let got = p.acquire(ask, &self.1, Mono(0));
-        got.iter()
+        let actual = p.acquire(params, &self.1, Mono(0));
+        actual
+            .iter()
             .map(|Acquired { first, last, deliveries }| (*first, *last, *deliveries))
             .collect()
     }
@@ -164,9 +165,9 @@ fn records_that_come_back_are_handed_out_in_smaller_parts_and_not_for_ever() {
     let log = log(&[(0, 99)]);
     let mut parts = Vec::new();
     for _ in 0..5 {
-        let got = a.get(&mut p, &log, 100);
-        parts.push(got.iter().map(|(from, to, _)| to - from + 1).sum::<i64>());
-        let Some((first, last)) = got.first().zip(got.last()).map(|(f, l)| (f.0, l.1)) else {
+        let actual = a.get(&mut p, &log, 100);
+        parts.push(actual.iter().map(|(from, to, _)| to - from + 1).sum::<i64>());
+        let Some((first, last)) = actual.first().zip(actual.last()).map(|(f, l)| (f.0, l.1)) else {
             break;
         };
         assert_eq!(a.say(&mut p, first, last, AckType::Release), Ok(true));
@@ -260,8 +261,8 @@ fn aborted_batches_are_for_nobody() {
     let (mut p, a) = (empty(), Member::new("a"));
     let log = log(&[(0, 4), (5, 9), (10, 14), (15, 19)]);
     let aborted = [(5, 9), (15, 19)];
-    let got = a.get_as(&mut p, &log, 100, AcquireMode::BatchOptimized, &aborted);
-    assert_eq!(got, [(0, 4, 1), (10, 14, 1)]);
+    let actual = a.get_as(&mut p, &log, 100, AcquireMode::BatchOptimized, &aborted);
+    assert_eq!(actual, [(0, 4, 1), (10, 14, 1)]);
     assert_eq!(a.say(&mut p, 0, 4, AckType::Accept), Ok(true));
     write(&mut p, true);
     assert_eq!(p.start_offset(), 10);

@@ -41,7 +41,7 @@ impl RemovedPartitions {
 
     /// Whether the share partitions of a partition end that were loaded under `leader_epoch`. So do
     /// those that this broker leads still, but under a later epoch: between the two epochs another
-    /// may have led, which an update that covers both does not tell, and what members told that
+    /// may have led, which an update that covers both does not show, and what members sent that
     /// one is not known here.
     #[must_use]
     pub fn has(&self, topic: Uuid, partition: PartitionId, leader_epoch: i32) -> bool {

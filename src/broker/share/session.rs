@@ -1,5 +1,5 @@
 //! Share sessions (`ShareSessionCache`, `ShareSessionContext`, KIP-932): what each member of a share
-//! group fetches from this broker, so that requests name only what changed. Pure; the shell holds
+//! group fetches from this broker, so that requests name only what changed. Pure; the driver holds
 //! the lock.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -7,12 +7,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::base::{ErrorCode, PartitionId, Uuid};
 
 /// A request with this epoch opens a session.
-pub const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// A request with this epoch closes the session.
-pub const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// A partition by its topic's id.
-pub type PartitionKey = (Uuid, PartitionId);
+pub(crate) type PartitionKey = (Uuid, PartitionId);
 
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,38 +29,38 @@ struct Session {
     epoch: i32,
     /// The connection that opened it.
     conn: u64,
-    /// Partitions by when their turn comes: those that had records go to the end.
+    /// Partitions in fetch order: those that had records go to the end.
     order: BTreeMap<u64, PartitionKey>,
     members: BTreeMap<PartitionKey, Member>,
-    turn: u64,
+    rank: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Member {
-    turn: u64,
-    /// Whether the next answer names it, whatever there is to say.
-    must_tell: bool,
+    rank: u64,
+    /// Whether the next response includes it, whatever there is to say.
+    must_include: bool,
 }
 
 impl Session {
-    fn put(&mut self, key: PartitionKey, must_tell: bool) {
+    fn put(&mut self, key: PartitionKey, must_include: bool) {
         if !self.members.contains_key(&key) {
-            self.members.insert(key, Member { turn: self.turn, must_tell });
-            self.order.insert(self.turn, key);
-            self.turn += 1;
+            self.members.insert(key, Member { rank: self.rank, must_include });
+            self.order.insert(self.rank, key);
+            self.rank += 1;
         }
     }
 
     fn remove(&mut self, key: &PartitionKey) {
         if let Some(member) = self.members.remove(key) {
-            self.order.remove(&member.turn);
+            self.order.remove(&member.rank);
         }
     }
 }
 
-/// What the answer says of one partition.
+/// What the response says of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Told {
+pub(crate) struct PartitionSummary {
     /// Whether there are records.
     pub records: bool,
     /// Whether there is an error.
@@ -78,7 +78,7 @@ pub struct Ended {
 
 /// What is to be done as a connection ended.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Disconnected {
+pub(crate) struct Disconnected {
     /// The session that ended with it.
     pub ended: Option<Ended>,
     /// The group, if no member of it has a session any more.
@@ -120,7 +120,7 @@ impl ShareSessions {
     }
 
     /// A ShareFetch of `key` with `epoch` begins, by way of connection `conn`. Returns the partitions
-    /// to fetch from, in the order of their turns: none as the session is about to be closed.
+    /// to fetch from, in fetch order: none as the session is about to be closed.
     ///
     /// # Errors
     /// `ShareSessionNotFound`, `InvalidShareSessionEpoch`, `ShareSessionLimitReached`;
@@ -188,7 +188,7 @@ impl ShareSessions {
             return Err(ErrorCode::ShareSessionLimitReached);
         }
         let mut session =
-            Session { epoch: 1, conn, order: BTreeMap::new(), members: BTreeMap::new(), turn: 0 };
+            Session { epoch: 1, conn, order: BTreeMap::new(), members: BTreeMap::new(), rank: 0 };
         for partition in wanted {
             session.put(*partition, false);
         }
@@ -198,7 +198,7 @@ impl ShareSessions {
         Ok(order)
     }
 
-    /// The session, whose turn it is to be asked with `epoch`.
+    /// The session, if it expects `epoch` next.
     fn expect(&mut self, key: &SessionKey, epoch: i32) -> Result<&mut Session, ErrorCode> {
         let session = self.sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         if session.epoch != epoch {
@@ -208,29 +208,34 @@ impl ShareSessions {
         Ok(session)
     }
 
-    /// Whether the session is where the answer to the request with `epoch` leaves it: else a later
-    /// request has overtaken it.
+    /// Whether the session is where the response to the request with `epoch` leaves it: else a
+    /// later request has overtaken it.
     #[must_use]
-    pub fn is_current(&self, key: &SessionKey, epoch: i32) -> bool {
+    pub(crate) fn is_current(&self, key: &SessionKey, epoch: i32) -> bool {
         let next = if epoch == i32::MAX { 1 } else { epoch.saturating_add(1) };
         self.sessions.get(key).is_some_and(|s| s.epoch == next)
     }
 
-    /// Whether the answer to a request within the session of `key` names `partition`, of which it
-    /// could say `told`.
-    pub fn tell(&mut self, key: &SessionKey, partition: PartitionKey, told: Told) -> bool {
+    /// Whether the response to a request in the session of `key` includes `partition`, whose state
+    /// is `summary`.
+    pub(crate) fn should_include(
+        &mut self,
+        key: &SessionKey,
+        partition: PartitionKey,
+        summary: PartitionSummary,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(key) else { return true };
         let Some(member) = session.members.get_mut(&partition) else { return true };
-        let tells = told.records || told.error || member.must_tell;
-        // An error that is over is worth an answer of its own.
-        member.must_tell = told.error;
-        if told.records {
-            session.order.remove(&member.turn);
-            member.turn = session.turn;
-            session.order.insert(session.turn, partition);
-            session.turn += 1;
+        let is_included = summary.records || summary.error || member.must_include;
+        // An error that is over is worth a response of its own.
+        member.must_include = summary.error;
+        if summary.records {
+            session.order.remove(&member.rank);
+            member.rank = session.rank;
+            session.order.insert(session.rank, partition);
+            session.rank += 1;
         }
-        tells
+        is_included
     }
 
     /// The session of `key` is over. `None` if there is none.
@@ -247,7 +252,7 @@ impl ShareSessions {
 
     /// Connection `conn` ended: with it ends the session that it opened, if that is still the
     /// member's.
-    pub fn disconnected(&mut self, conn: u64) -> Disconnected {
+    pub(crate) fn disconnected(&mut self, conn: u64) -> Disconnected {
         let Some(key) = self.conns.remove(&conn) else { return Disconnected::default() };
         let own = self.sessions.get(&key).is_some_and(|s| s.conn == conn);
         let ended = if own { self.end(&key) } else { None };
@@ -257,7 +262,7 @@ impl ShareSessions {
 
     /// Whether some member of `group` has a session.
     #[must_use]
-    pub fn has_group(&self, group: &Arc<str>) -> bool {
+    pub(crate) fn has_group(&self, group: &Arc<str>) -> bool {
         let from = SessionKey { group: Arc::clone(group), member: "".into() };
         self.sessions.range(from..).next().is_some_and(|(other, _)| other.group == *group)
     }
@@ -275,7 +280,7 @@ mod tests {
         (Uuid::ONE, n)
     }
 
-    const SILENT: Told = Told { records: false, error: false };
+    const SILENT: PartitionSummary = PartitionSummary { records: false, error: false };
 
     #[test]
     fn requests_name_what_changed_and_answers_what_is_new() {
@@ -283,13 +288,13 @@ mod tests {
         assert_eq!(all.fetch(&a, 0, false, &[p(0), p(1)], &[], 7), Ok(vec![p(0), p(1)]));
         assert_eq!(all.fetch(&a, 1, true, &[p(2)], &[p(0)], 7), Ok(vec![p(1), p(2)]));
         assert!(all.is_current(&a, 1) && !all.is_current(&a, 0));
-        assert!(!all.tell(&a, p(1), SILENT));
-        assert!(all.tell(&a, p(2), SILENT), "it has just come");
-        assert!(all.tell(&a, p(1), Told { records: true, error: false }));
+        assert!(!all.should_include(&a, p(1), SILENT));
+        assert!(all.should_include(&a, p(2), SILENT), "it has just come");
+        assert!(all.should_include(&a, p(1), PartitionSummary { records: true, error: false }));
         assert_eq!(all.fetch(&a, 2, false, &[], &[], 7), Ok(vec![p(2), p(1)]), "its turn is over");
-        assert!(all.tell(&a, p(2), Told { records: false, error: true }));
-        assert!(all.tell(&a, p(2), SILENT), "the error is over");
-        assert!(!all.tell(&a, p(2), SILENT));
+        assert!(all.should_include(&a, p(2), PartitionSummary { records: false, error: true }));
+        assert!(all.should_include(&a, p(2), SILENT), "the error is over");
+        assert!(!all.should_include(&a, p(2), SILENT));
     }
 
     #[test]

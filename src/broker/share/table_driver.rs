@@ -45,12 +45,12 @@ const TIMER_REST_MAX: Duration = Duration::from_secs(60);
 const TO_QUEUES_MAX: usize = 8;
 
 /// What becomes of acknowledgements.
-pub type Acked = Result<(), ErrorCode>;
+pub(crate) type Acked = Result<(), ErrorCode>;
 
 /// What a slot is.
 #[derive(Debug)]
 pub(super) enum Role {
-    /// The share coordinator is being asked.
+    /// The share coordinator is being queried.
     Loading,
     /// Serves members.
     Active(Box<SharePartition>),
@@ -208,7 +208,7 @@ impl SharePartitions {
         self.inner.reset_offsets.forget(is_left);
     }
 
-    /// Takes over what a member says of records of one partition. The answer comes when it is
+    /// Takes over what a member says of records of one partition. The result comes when it is
     /// written.
     ///
     /// # Errors
@@ -233,25 +233,25 @@ impl SharePartitions {
             Role::Loading => return Err(ErrorCode::InvalidRecordState.into()),
             Role::Gone(_) => return Err(ErrorCode::UnknownTopicOrPartition.into()),
         };
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         match write {
-            Some(write) => state.acks.push((write, tell)),
-            None => _ = tell.send(Ok(())),
+            Some(write) => state.acks.push((write, reply_tx)),
+            None => _ = reply_tx.send(Ok(())),
         }
         let writing = self.inner.begin_write(&slot, &mut state);
         drop(state);
-        // This broker's own coordinator often answers at once. A task for each partition would
+        // This broker's own coordinator often replies at once. A task for each partition would
         // cost more in thread wake-ups than the write itself.
         if let Some(mut writing) = writing.map(Box::pin)
             && (&mut writing).now_or_never().is_none()
         {
             self.inner.runtime.spawn(writing);
         }
-        Ok(told)
+        Ok(reply_rx)
     }
 
     /// The session of a member is over: what it has acquired goes back.
-    pub fn end_session(&self, key: &SessionKey) {
+    pub(crate) fn end_session(&self, key: &SessionKey) {
         let mut sessions = self.sessions();
         let Some(ended) = sessions.end(key) else { return };
         let deserted = !sessions.has_group(&key.group);
@@ -263,7 +263,7 @@ impl SharePartitions {
     }
 
     /// A connection ended, and with it the session that it opened.
-    pub fn disconnected(&self, conn: u64) {
+    pub(crate) fn disconnected(&self, conn: u64) {
         let Disconnected { ended, deserted } = self.sessions().disconnected(conn);
         if let Some(ended) = ended {
             self.inner.release(&ended);
@@ -372,7 +372,7 @@ impl Inner {
     }
 
     /// Nobody of `group` has a session here any more: what it has goes once it is written, and is
-    /// loaded anew when somebody comes, who may find offsets that were altered meanwhile.
+    /// reloaded when somebody comes, who may find offsets that were altered meanwhile.
     fn desert(&self, group: &Arc<str>) {
         let group = |key: &ShareKey, _| key.group == *group;
         self.remove_if(ErrorCode::NotLeaderOrFollower, group, Slot::is_at_rest);
@@ -423,7 +423,7 @@ impl Inner {
         self.retire(slot, code);
     }
 
-    /// Tells everybody who waits for `slot` that it has left. The write under way goes on, and who
+    /// Notifies all waiters of `slot` that it has left. The write under way goes on, and who
     /// waits for it hears its end.
     fn retire(&self, slot: &Slot, code: ErrorCode) {
         let mut state = slot.lock();
@@ -434,11 +434,11 @@ impl Inner {
         if !matches!(state.role, Role::Gone(_)) {
             state.role = Role::Gone(code);
         }
-        for (no, tell) in std::mem::take(&mut state.acks) {
+        for (no, reply_tx) in std::mem::take(&mut state.acks) {
             if under_way == Some(no) {
-                state.acks.push((no, tell));
+                state.acks.push((no, reply_tx));
             } else {
-                let _ = tell.send(Err(code));
+                let _ = reply_tx.send(Err(code));
             }
         }
         state.waiting.wake();
@@ -451,8 +451,9 @@ fn share_key(group: &Arc<str>, (topic, partition): PartitionKey) -> ShareKey {
     ShareKey { group: Arc::clone(group), topic, partition }
 }
 
-/// What members are told of a failure of the share coordinator (`SharePartition.fetchPersisterError`).
-pub(super) fn told_to_members(code: ErrorCode) -> ErrorCode {
+/// The error members get for a failure of the share coordinator
+/// (`SharePartition.fetchPersisterError`).
+pub(super) fn member_error(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::NotCoordinator
         | ErrorCode::CoordinatorNotAvailable
@@ -468,7 +469,7 @@ pub(super) fn told_to_members(code: ErrorCode) -> ErrorCode {
 /// Has records carried to the dead-letter queue, and is done with them then.
 async fn carry(inner: Arc<Inner>, slot: Arc<Slot>, letters: Vec<DeadLetters>) {
     // It is never closed.
-    let _turn = inner.to_queues.acquire().await;
+    let _permit = inner.to_queues.acquire().await;
     inner.queues.put(slot.key.clone(), slot.leader_epoch, letters.clone()).await;
     let mut state = slot.lock();
     if let Role::Active(partition) = &mut state.role {
@@ -483,7 +484,7 @@ async fn carry(inner: Arc<Inner>, slot: Arc<Slot>, letters: Vec<DeadLetters>) {
 async fn write_down(inner: Arc<Inner>, slot: Arc<Slot>, mut no: WriteNo, mut write: ShareWrite) {
     loop {
         let done = inner.persister.write(slot.key.clone(), write).await;
-        let done = done.map_err(told_to_members);
+        let done = done.map_err(member_error);
         let next = end_write(&inner, &slot, no, done);
         if let Err(code) = done
             && is_fenced(code)
@@ -515,18 +516,19 @@ fn end_write(
         }
         Role::Loading | Role::Gone(_) => None,
     };
-    for (of, tell) in std::mem::take(&mut state.acks) {
+    for (of, reply_tx) in std::mem::take(&mut state.acks) {
         if of <= no {
-            let _ = tell.send(done);
+            let _ = reply_tx.send(done);
         } else {
-            state.acks.push((of, tell));
+            state.acks.push((of, reply_tx));
         }
     }
     state.waiting.wake();
     next
 }
 
-/// Whether the share partition must be loaded anew (`SharePartitionManager.fencedSharePartitionHandler`).
+/// Whether the share partition must be reloaded
+/// (`SharePartitionManager.fencedSharePartitionHandler`).
 fn is_fenced(code: ErrorCode) -> bool {
     matches!(
         code,

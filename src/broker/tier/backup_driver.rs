@@ -116,7 +116,7 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
     }
 }
 
-/// `backup` with what tells a keeper whether its own metadata is older.
+/// `backup` with what shows a keeper whether its own metadata is older.
 #[must_use]
 pub fn stamped(backup: Backup, image: &Image) -> Backup {
     let lineage = image.tiers().owner().map_or("", |token| Token::parse(token).lineage);
@@ -134,7 +134,7 @@ pub(crate) enum ReadError {
     /// It is encrypted and this node has no key, or the reverse.
     #[error(transparent)]
     Key(StoreError),
-    /// No key of this node decrypts it. The cipher cannot tell that from a changed object.
+    /// No key of this node decrypts it. The cipher cannot distinguish that from a changed object.
     #[error(transparent)]
     WrongKey(StoreError),
     #[error(transparent)]
@@ -278,9 +278,9 @@ impl Tier {
     /// The objects that restore points make needless.
     pub(crate) async fn superseded_objects(&self) -> Result<Vec<String>, StoreError> {
         let mut all = Vec::new();
-        for folder in [METADATA, OFFSETS, SHARE_OFFSETS, COVERAGE, DEFAULTS] {
-            let names = self.store.list(folder, &|_| true).await?;
-            all.extend(names.iter().map(|name| format!("{folder}/{name}")));
+        for prefix in [METADATA, OFFSETS, SHARE_OFFSETS, COVERAGE, DEFAULTS] {
+            let names = self.store.list(prefix, &|_| true).await?;
+            all.extend(names.iter().map(|name| format!("{prefix}/{name}")));
         }
         Ok(all)
     }
@@ -309,16 +309,16 @@ impl Tier {
         self.put_sealed(&format!("{SHARE_OFFSETS}/{shard}"), offsets).await
     }
 
-    /// The objects of `folder` with their numbers, and those that cannot be used.
+    /// The objects of `prefix` with their numbers, and those that cannot be used.
     async fn all_numbered<M: Message + Default>(
         &self,
-        folder: &str,
+        prefix: &str,
     ) -> Result<(Vec<(i32, M)>, Vec<StoreError>), StoreError> {
         let (mut all, mut problems) = (Vec::new(), Vec::new());
-        for name in self.store.list(folder, &|_| true).await? {
+        for name in self.store.list(prefix, &|_| true).await? {
             let Ok(number) = name.parse() else { continue };
             match self
-                .get_sealed(&format!("{folder}/{name}"))
+                .get_sealed(&format!("{prefix}/{name}"))
                 .await
                 .map_err(ReadError::into_store_error)
             {
@@ -329,9 +329,9 @@ impl Tier {
         Ok((all, problems))
     }
 
-    /// The shards in `folder`, the oldest first.
-    async fn shards(&self, folder: &str) -> Result<(Vec<Offsets>, Vec<StoreError>), StoreError> {
-        let (mut all, problems) = self.all_numbered::<Offsets>(folder).await?;
+    /// The shards in `prefix`, the oldest first.
+    async fn shards(&self, prefix: &str) -> Result<(Vec<Offsets>, Vec<StoreError>), StoreError> {
+        let (mut all, problems) = self.all_numbered::<Offsets>(prefix).await?;
         all.sort_by_key(|(_, shard)| shard.taken_ms);
         // A restore may change the number of shards. The old ones count until all new ones exist.
         let count = all.last().map_or(0, |(_, newest)| newest.shards);

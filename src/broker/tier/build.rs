@@ -5,7 +5,7 @@ use bytes::{BufMut as _, Bytes};
 use prost::Message as _;
 use serde_json::json;
 
-use super::{list::epochs_between, names::Folder};
+use super::{list::epochs_between, names::PartitionPrefix};
 use crate::{
     base::{NodeId, Offset, Uuid},
     log::{AbortEntry, ProducerEntry, checkpoint, producers},
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A consumer with the default `max.partition.fetch.bytes` takes one chunk with each fetch.
-pub const CHUNK_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 /// Only Kafka reads these indexes, after a rollback. It downloads whole chunks anyway.
 const INDEX_INTERVAL_BYTES: u64 = 64 << 10;
 /// The unit in which the plug-in reads.
@@ -23,7 +23,7 @@ const PLUGIN_CHUNK_BYTES: u64 = 4 << 20;
 
 /// What a log knows about the offsets `from..end`, besides their batches.
 #[derive(Debug, Clone, Default)]
-pub struct Facts {
+pub(crate) struct Facts {
     /// The first offset.
     pub from: Offset,
     /// Where a local segment ends.
@@ -40,7 +40,7 @@ pub struct Facts {
 
 /// A segment whose batches are being uploaded.
 #[derive(Debug)]
-pub struct Builder {
+pub(crate) struct Builder {
     facts: Facts,
     base: Offset,
     next: Offset,
@@ -56,7 +56,7 @@ pub struct Builder {
 
 /// A segment, and its objects other than the batches.
 #[derive(Debug)]
-pub struct Built {
+pub(crate) struct Built {
     /// For the list.
     pub segment: Segment,
     /// The `.indexes` object.
@@ -77,7 +77,7 @@ pub(super) fn open_from(producers: &[(i64, ProducerEntry)]) -> Offset {
 impl Builder {
     /// `base` is below `facts.from` only if the log starts inside a batch.
     #[must_use]
-    pub const fn new(facts: Facts, base: Offset) -> Self {
+    pub(crate) const fn new(facts: Facts, base: Offset) -> Self {
         Self {
             facts,
             base,
@@ -99,7 +99,7 @@ impl Builder {
 
     /// The offset after the last batch.
     #[must_use]
-    pub const fn next_offset(&self) -> Offset {
+    pub(crate) const fn next_offset(&self) -> Offset {
         self.next
     }
 
@@ -115,7 +115,7 @@ impl Builder {
     ///
     /// # Errors
     /// What is wrong with one of them.
-    pub fn add(&mut self, chunk: &[u8]) -> Result<(), String> {
+    pub(crate) fn add(&mut self, chunk: &[u8]) -> Result<(), String> {
         let (offset, position, mut max_timestamp) = (self.next, self.bytes, -1);
         for batch in batches(chunk) {
             let at = |e| format!("the batch at offset {} is corrupt: {e}", self.next);
@@ -146,9 +146,9 @@ impl Builder {
 
     /// After the last chunk. `history` has the epochs of the earlier remote segments.
     #[must_use]
-    pub fn finish(
+    pub(crate) fn finish(
         mut self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         id: Uuid,
         history: &[Epoch],
         by: (NodeId, i64),
@@ -205,7 +205,7 @@ impl Builder {
         let last_chunk = self.bytes.checked_sub(1).map_or(0, |last| last % PLUGIN_CHUNK_BYTES + 1);
         let own: serde_json::Map<_, _> =
             own.iter().map(|e| (e.epoch.to_string(), e.start.into())).collect();
-        let partition = json!({"topic": folder.topic, "partition": folder.key.1});
+        let partition = json!({"topic": prefix.topic, "partition": prefix.key.1});
         let manifest = json!({
             "version": "1",
             "chunkIndex": {
@@ -221,7 +221,7 @@ impl Builder {
             "remoteLogSegmentMetadata": {
                 "remoteLogSegmentId": {
                     "topicIdPartition": {
-                        "topicId": folder.key.0.to_string(),
+                        "topicId": prefix.key.0.to_string(),
                         "topicPartition": partition,
                     },
                     "id": segment.id,

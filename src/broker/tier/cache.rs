@@ -1,6 +1,6 @@
 //! What was downloaded, within a budget that also counts downloads in flight. An item is *held*
 //! until it has been read, so that many readers cannot evict each other's items before any is
-//! served: those who find no room wait.
+//! served: those who find no space wait.
 //!
 //! A chunk has at least one batch, so it can be too large to ever fit beside the read-ahead of
 //! others. One such chunk at a time is kept outside of the budget.
@@ -122,7 +122,7 @@ impl<T: Clone> Cache<T> {
         if self.overdraft.as_ref() == Some(id) { BYTES_MIN } else { bytes.max(BYTES_MIN) }
     }
 
-    /// Makes room for the download of an absent item. Read-ahead may hold only half of the budget,
+    /// Frees space for the download of an absent item. Read-ahead may hold only half of the budget,
     /// and records leave an eighth to the lists and layouts that lead to them.
     pub(super) fn admit(&mut self, id: Id, bytes: u64, is_ahead: bool) -> bool {
         self.overdraft.take_if(|evicted| *evicted == id);

@@ -1,4 +1,5 @@
-//! Tells a copy of a cluster's files from the cluster while that is down, and writes no heartbeat.
+//! Distinguishes a copy of a cluster's files from the cluster while that is down, and writes no
+//! heartbeat.
 //!
 //! Each broker records in the bucket where its log directory is, under the directory's id. A copy
 //! has that id too, but is another directory in another place. Either alone proves nothing: files
@@ -6,7 +7,7 @@
 //!
 //! Directories are identified by their birth times, since some file systems number their inodes at
 //! each mount. Host names and addresses change at ordinary restarts. What is unknown is no copy, as
-//! a wrong verdict stops the uploads. A block-level snapshot cannot be told from its original.
+//! a wrong verdict stops the uploads. A block-level snapshot looks just like its original.
 
 use std::path::Path;
 

@@ -94,7 +94,7 @@ pub struct Tier {
     pub round_failures: blocking::Mutex<[Option<String>; 2]>,
     /// A permit for each byte of memory that uploads may take.
     pub upload_memory: Semaphore,
-    /// The same for read-backs, which would otherwise take most turns from the uploads.
+    /// The same for read-backs, which would otherwise take most permits from the uploads.
     pub(super) read_back_memory: Semaphore,
     /// The clocks.
     pub clock: Arc<dyn Clock>,

@@ -6,7 +6,7 @@ use prost::Message as _;
 use super::{
     Tier,
     list::{self, Expiry, PAGE_SEGMENTS, Summarized as _},
-    names::{self, Folder, PAGE, ROOT, SUFFIXES},
+    names::{self, PAGE, PartitionPrefix, ROOT, SUFFIXES},
 };
 use crate::{
     base::{LeaderEpoch, Offset},
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Edit<'a> {
     tier: &'a Tier,
-    folder: Folder,
+    prefix: PartitionPrefix,
     /// Of the new head, and of its leader.
     version: (u64, LeaderEpoch),
     root: List,
@@ -52,21 +52,21 @@ impl<'a> Edit<'a> {
     /// As the store's.
     pub async fn of(
         tier: &'a Tier,
-        folder: Folder,
+        prefix: PartitionPrefix,
         head: &Head,
         epoch: LeaderEpoch,
     ) -> Result<Self, StoreError> {
         let (root, garbage) = match head.has_segments() {
             true => {
-                let root = tier.list_or_rebuilt(&folder, head, &head.root).await?;
-                (root, vec![folder.list(&head.root)])
+                let root = tier.list_or_rebuilt(&prefix, head, &head.root).await?;
+                (root, vec![prefix.list(&head.root)])
             }
             false => Default::default(),
         };
-        let root = List { folder: folder.topic.clone(), start: head.start, ..root };
+        let root = List { folder: prefix.topic.clone(), start: head.start, ..root };
         Ok(Self {
             tier,
-            folder,
+            prefix,
             version: (head.sequence + 1, epoch),
             root,
             first: head.first,
@@ -80,7 +80,7 @@ impl<'a> Edit<'a> {
     /// the name of any list: a restore begins with the root that sorts last.
     pub(crate) fn replacing(
         tier: &'a Tier,
-        folder: Folder,
+        prefix: PartitionPrefix,
         head: &Head,
         (sequence, epoch): (u64, LeaderEpoch),
         list: List,
@@ -89,8 +89,8 @@ impl<'a> Edit<'a> {
             tier,
             version: (head.sequence.max(sequence) + 1, epoch),
             first: list.segments.first().map(Segment::sum),
-            root: List { folder: folder.topic.clone(), ..list },
-            folder,
+            root: List { folder: prefix.topic.clone(), ..list },
+            prefix,
             base: head.clone(),
             decided: 0,
             garbage: Vec::new(),
@@ -99,7 +99,7 @@ impl<'a> Edit<'a> {
 
     /// The epochs of its segments.
     #[must_use]
-    pub fn epochs(&self) -> &[Epoch] {
+    pub(crate) fn epochs(&self) -> &[Epoch] {
         &self.root.epochs
     }
 
@@ -121,7 +121,7 @@ impl<'a> Edit<'a> {
         for segment in segments.drain(..count) {
             self.root.start = self.root.start.max(segment.sum().end);
             self.decided = segment.sum().end;
-            self.garbage.extend(SUFFIXES.map(|suffix| self.folder.object(&segment, suffix)));
+            self.garbage.extend(SUFFIXES.map(|suffix| self.prefix.object(&segment, suffix)));
         }
         self.first = segments.first().map(Segment::sum);
         count
@@ -133,11 +133,11 @@ impl<'a> Edit<'a> {
     /// As the store's.
     pub async fn expire(&mut self, mut expiry: Expiry) -> Result<(), StoreError> {
         while let Some(name) = self.root.pages.first().map(|page| page.name.clone()) {
-            let mut segments = self.tier.load_list(&self.folder, &name).await?.segments;
+            let mut segments = self.tier.load_list(&self.prefix, &name).await?.segments;
             if self.trim(&mut segments, &mut expiry) == 0 {
                 return Ok(());
             }
-            self.garbage.push(self.folder.list(&name));
+            self.garbage.push(self.prefix.list(&name));
             if !segments.is_empty() {
                 self.root.pages[0] = self.write_page(segments).await?;
                 return Ok(());
@@ -155,7 +155,7 @@ impl<'a> Edit<'a> {
         let random = self.tier.entropy.uuid();
         let id = self.tier.writer.lock().map_or(random, |writer| writer.apply(random));
         let name = names::list_name(sequence, epoch, id, &content, suffix);
-        self.tier.store.put(&self.folder.list(&name), content.into()).await?;
+        self.tier.store.put(&self.prefix.list(&name), content.into()).await?;
         Ok(name)
     }
 
@@ -170,7 +170,7 @@ impl<'a> Edit<'a> {
     /// As the store's.
     pub async fn finish(mut self) -> Result<(Head, Vec<String>), StoreError> {
         let Some(first) = self.first else {
-            let empty = Head::empty(&self.folder.topic, self.root.start, self.version.0);
+            let empty = Head::empty(&self.prefix.topic, self.root.start, self.version.0);
             return Ok((self.base.followed_by(empty, self.decided), self.garbage));
         };
         let mut segments = std::mem::take(&mut self.root.segments).into_iter();

@@ -12,7 +12,7 @@ use crate::{
     base::{LeaderEpoch, Offset},
     log::{checkpoint, producers::snapshot},
     pb::tier::{Abort, Chunk, Epoch, Extent, Layout},
-    record::compress::{Codec, Scratch, inflate},
+    record::compress::{Codec, Scratch, decompress},
 };
 
 /// Kafka's limit for a segment, and so for all that describes one.
@@ -79,7 +79,7 @@ pub struct Manifest {
 /// Where the zstd frames of a compressed segment are.
 #[derive(Debug, Clone)]
 pub struct Frames {
-    /// Of each but the last, inflated.
+    /// Of each but the last, decompressed.
     bytes: u64,
     /// Where each begins, and the last one ends.
     bounds: Vec<u64>,
@@ -101,12 +101,12 @@ impl Frames {
 
     /// `extent`, from the content of [`Frames::range`].
     #[must_use]
-    pub fn inflate(&self, extent: Extent, mut content: &[u8]) -> Option<Vec<u8>> {
+    pub fn decompress(&self, extent: Extent, mut content: &[u8]) -> Option<Vec<u8>> {
         let (mut out, mut scratch) = (Vec::new(), Scratch::default());
         for pair in self.covering(extent)?.windows(2) {
             let frame = content.split_off(..usize::try_from(pair[1] - pair[0]).ok()?)?;
             out.extend_from_slice(
-                &inflate(Codec::Zstd, frame, self.bytes as usize, &mut scratch).ok()?,
+                &decompress(Codec::Zstd, frame, self.bytes as usize, &mut scratch).ok()?,
             );
         }
         let from = (extent.position % self.bytes) as usize;
@@ -117,7 +117,7 @@ impl Frames {
 /// `ChunkSizesBinaryCodec`.
 fn frame_sizes(text: &str) -> Option<Vec<u64>> {
     let packed = STANDARD.decode(text).ok()?;
-    let table = inflate(Codec::Zstd, &packed, TABLE_BYTES_MAX, &mut Scratch::default()).ok()?;
+    let table = decompress(Codec::Zstd, &packed, TABLE_BYTES_MAX, &mut Scratch::default()).ok()?;
     let (mut rest, mut sizes) = (&table[..], Vec::new());
     let count = rest.try_get_u32().ok()?;
     if count > 1 {

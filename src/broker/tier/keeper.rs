@@ -2,14 +2,14 @@
 //! `keeper_driver` does the reading and the writing.
 
 use super::{
-    owner_driver::{Owner, standing},
-    ownership::{Liveness, Standing, Token, TokenState},
+    owner_driver::{Owner, ownership},
+    ownership::{Liveness, Ownership, Token, TokenState},
 };
 use crate::base::{Mutant, mutant};
 
 /// What a step is begun with.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terms<'a> {
+pub(super) struct StepOptions<'a> {
     pub(super) token: Token<'a>,
     /// This broker's epoch, and the highest of all.
     pub(super) epoch: i64,
@@ -18,7 +18,7 @@ pub(super) struct Terms<'a> {
     pub(super) uses_points: bool,
 }
 
-/// The answer to the [`Effect`] of the same name.
+/// The result of the [`Effect`] of the same name.
 #[derive(Debug)]
 pub(super) enum Event {
     Owner(Option<Owner>),
@@ -76,7 +76,7 @@ enum Phase {
 
 #[derive(Debug)]
 pub(super) struct Step<'a> {
-    terms: Terms<'a>,
+    opts: StepOptions<'a>,
     phase: Phase,
     pub(super) newest: Option<Owner>,
     /// As in [`Event::Heartbeat`].
@@ -84,31 +84,31 @@ pub(super) struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    pub(super) const fn start(terms: Terms<'a>) -> (Self, Effect) {
-        (Self { terms, phase: Phase::ReadingOwner, newest: None, heartbeat: None }, Effect::Owner)
+    pub(super) const fn start(opts: StepOptions<'a>) -> (Self, Effect) {
+        (Self { opts, phase: Phase::ReadingOwner, newest: None, heartbeat: None }, Effect::Owner)
     }
 
-    fn standing(&self) -> Standing {
-        standing(self.terms.token, self.newest.as_ref())
+    fn ownership(&self) -> Ownership {
+        ownership(self.opts.token, self.newest.as_ref())
     }
 
     fn is_ours(&self) -> bool {
-        matches!(self.standing(), Standing::Owner | Standing::Pending)
+        matches!(self.ownership(), Ownership::Owner | Ownership::Pending)
     }
 
-    fn ask(&mut self, phase: Phase, effect: Effect) -> Effect {
+    fn emit(&mut self, phase: Phase, effect: Effect) -> Effect {
         self.phase = phase;
         effect
     }
 
     pub(super) fn on(&mut self, event: Event) -> Effect {
-        let period_ms = self.terms.period_ms;
+        let period_ms = self.opts.period_ms;
         match (self.phase, event) {
             (Phase::ReadingOwner, Event::Owner(newest)) => {
                 self.newest = newest;
                 match self.is_ours() {
                     true => self.check_cover(),
-                    false => self.ask(Phase::Vetting, Effect::Unclaimed),
+                    false => self.emit(Phase::Vetting, Effect::Unclaimed),
                 }
             }
             // Every broker's own check reports it.
@@ -122,14 +122,14 @@ impl<'a> Step<'a> {
                 Effect::Act(Action::Disown(TokenState::Copy))
             }
             (Phase::Watching, Event::Liveness(Liveness::Silent)) => {
-                self.ask(Phase::Comparing, Effect::Behind)
+                self.emit(Phase::Comparing, Effect::Behind)
             }
             (Phase::Comparing, Event::Behind(true)) => {
                 Effect::Act(Action::Disown(TokenState::Behind))
             }
             // An operator has said that this is the cluster.
             (Phase::Comparing, Event::Behind(false))
-                if self.terms.token.state() == TokenState::Recovered =>
+                if self.opts.token.state() == TokenState::Recovered =>
             {
                 self.renew()
             }
@@ -141,7 +141,7 @@ impl<'a> Step<'a> {
 
             (Phase::ReadingHeartbeat, Event::Heartbeat(last)) => {
                 self.heartbeat = last;
-                self.ask(Phase::ReadingOwnerAgain, Effect::Owner)
+                self.emit(Phase::ReadingOwnerAgain, Effect::Owner)
             }
             // A claim creates its object and then its heartbeat. To act on that heartbeat without
             // that object would replace the claim's token by one that the bucket never gets.
@@ -157,26 +157,26 @@ impl<'a> Step<'a> {
 
     /// A broker that the token does not cover may be part of a copy.
     fn check_cover(&mut self) -> Effect {
-        let is_covered = self.terms.epoch <= self.terms.token.covers;
+        let is_covered = self.opts.epoch <= self.opts.token.covers;
         match is_covered || mutant(Mutant::KeeperSkipsWatch) {
             true => self.renew(),
-            false => self.ask(Phase::Watching, Effect::Liveness),
+            false => self.emit(Phase::Watching, Effect::Liveness),
         }
     }
 
     fn needs_new_token(&self) -> bool {
-        let Terms { token, newest_epoch, uses_points, .. } = self.terms;
+        let StepOptions { token, newest_epoch, uses_points, .. } = self.opts;
         token.state() == TokenState::Initial
             || newest_epoch > token.covers
             || (uses_points && token.is_first())
     }
 
     fn renew(&mut self) -> Effect {
-        match self.standing() {
-            _ if !self.is_ours() => self.ask(Phase::ReadingHeartbeat, Effect::Heartbeat),
+        match self.ownership() {
+            _ if !self.is_ours() => self.emit(Phase::ReadingHeartbeat, Effect::Heartbeat),
             // An earlier request for this token's object may still land. A token that replaced it
             // in the same generation would then find another's object there, as a copy does.
-            Standing::Pending => Effect::Act(Action::Publish),
+            Ownership::Pending => Effect::Act(Action::Publish),
             _ if self.needs_new_token() => {
                 Effect::Act(Action::Rotate { is_new_lineage: false, succeeded: None })
             }
@@ -186,9 +186,9 @@ impl<'a> Step<'a> {
 
     /// The bucket is nobody's, and its last heartbeat is `heartbeat`.
     fn reclaim(&self, heartbeat: Option<Option<String>>) -> Action {
-        let token = self.terms.token;
+        let token = self.opts.token;
         // A keeper can fail between the commit of a lineage's first token and its object. Yet another
-        // lineage would then make this cluster a stranger to its own earlier metadata.
+        // lineage would then make this cluster foreign to its own earlier metadata.
         let is_first = token.generation == 1 && self.newest.is_none() && heartbeat.is_none();
         let succeeded = heartbeat.flatten();
         let is_successor =
@@ -214,13 +214,13 @@ mod tests {
     /// The action of a keeper in `epoch`, if the newest owner object has `newest`.
     fn action(token: &str, epoch: i64, newest: &str, more: Vec<Event>) -> Effect {
         let token = Token::parse(token);
-        let terms =
-            Terms { token, epoch, newest_epoch: epoch, period_ms: 1000, uses_points: false };
-        action_with(terms, newest, more)
+        let opts =
+            StepOptions { token, epoch, newest_epoch: epoch, period_ms: 1000, uses_points: false };
+        action_with(opts, newest, more)
     }
 
-    fn action_with(terms: Terms<'_>, newest: &str, more: Vec<Event>) -> Effect {
-        let (mut step, _) = Step::start(terms);
+    fn action_with(opts: StepOptions<'_>, newest: &str, more: Vec<Event>) -> Effect {
+        let (mut step, _) = Step::start(opts);
         let generation = Token::parse(newest).generation;
         let owner = Owner { generation, cluster_id: String::new(), token: newest.to_owned() };
         let first = step.on(Event::Owner((!newest.is_empty()).then_some(owner)));
@@ -231,9 +231,14 @@ mod tests {
     fn with_points_the_first_token_is_replaced_once_it_has_its_object() {
         let action = |token, newest, more| {
             let token = Token::parse(token);
-            let terms =
-                Terms { token, epoch: 7, newest_epoch: 7, period_ms: 1000, uses_points: true };
-            action_with(terms, newest, more)
+            let opts = StepOptions {
+                token,
+                epoch: 7,
+                newest_epoch: 7,
+                period_ms: 1000,
+                uses_points: true,
+            };
+            action_with(opts, newest, more)
         };
         let empty = vec![Event::Unclaimed(true), Event::Heartbeat(None), Event::Owner(None)];
         let rotate = Action::Rotate { is_new_lineage: false, succeeded: None };

@@ -10,11 +10,11 @@ use tokio::{sync::watch, time::sleep};
 use super::{
     NotOwner, Tier, TierError,
     backup_driver::ReadError,
-    keeper::{Action, Effect, Event, Step, Terms},
-    names::Folder,
-    owner_driver::{Owner, owner_name, standing},
+    keeper::{Action, Effect, Event, Step, StepOptions},
+    names::PartitionPrefix,
+    owner_driver::{Owner, owner_name, ownership},
     ownership::{
-        Liveness, PERIOD_MS_MAX, Standing, Token, TokenState, Watch, heartbeat, parse_heartbeat,
+        Liveness, Ownership, PERIOD_MS_MAX, Token, TokenState, Watch, heartbeat, parse_heartbeat,
         silence_ms,
     },
 };
@@ -116,8 +116,8 @@ impl Tier {
         tiers: &Tiers,
         newest: Option<&Owner>,
     ) -> Result<bool, StoreError> {
-        match standing(token, newest) {
-            Standing::Lost => {
+        match ownership(token, newest) {
+            Ownership::Lost => {
                 // The last heartbeat shows whose bucket it was when its owner object went.
                 if let Some(content) = self.read_heartbeat().await? {
                     return Ok(parse_heartbeat(&content).is_some_and(|(last, _)| {
@@ -133,11 +133,11 @@ impl Tier {
                 Ok(!has_backup && !has_uploaded)
             }
             // After a rollback and a second takeover, the owner is this cluster's earlier life.
-            Standing::Foreign => Ok(token.state() == TokenState::Initial
+            Ownership::Foreign => Ok(token.state() == TokenState::Initial
                 && token.lineage.starts_with(TAKEN_OVER_OWNER)
                 && newest.is_some_and(|owner| owner.cluster_id == self.settings.cluster_id)
                 && !self.was_owner(token).await?),
-            Standing::Owner | Standing::Pending | Standing::Forked => Ok(false),
+            Ownership::Owner | Ownership::Pending | Ownership::Forked => Ok(false),
         }
     }
 }
@@ -234,8 +234,8 @@ impl Keeper<'_> {
         let content = format!("{token} {}\n", settings.cluster_id);
         store.create(&owner_name(token.generation), content.into()).await?;
         let newest = self.tier.newest_owner().await?;
-        if standing(token, newest.as_ref()) != Standing::Owner {
-            return Err(NotOwner::Denied(self.tier.refusal(token, newest.as_ref()).await).into());
+        if ownership(token, newest.as_ref()) != Ownership::Owner {
+            return Err(NotOwner::Denied(self.tier.rejection(token, newest.as_ref()).await).into());
         }
         self.beat(token).await?;
         // One object of each lineage stays, so that a former owner is known as one.
@@ -269,7 +269,7 @@ impl Keeper<'_> {
     async fn is_behind(&self, image: &Image, token: Token<'_>) -> Result<bool, StoreError> {
         let backup = match self.tier.newest_metadata().await {
             Ok(backup) => backup.filter(|backup| backup.lineage == token.lineage),
-            // A backup that this broker's key does not fit tells nothing, and must be replaced.
+            // A backup that this broker's key does not fit is of no use, and must be replaced.
             Err(ReadError::Key(_) | ReadError::WrongKey(_)) => None,
             Err(ReadError::Store(e)) => return Err(e),
         };
@@ -284,14 +284,14 @@ impl Keeper<'_> {
     /// Returns the milliseconds until the next step.
     async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, TierError> {
         let (tier, period_ms) = (self.tier, self.period_ms());
-        let terms = Terms {
+        let opts = StepOptions {
             token,
             epoch: self.epoch(),
             newest_epoch: newest_epoch(image),
             period_ms,
             uses_points: Backups::of(image.tiers()).is_active(),
         };
-        let (mut step, mut effect) = Step::start(terms);
+        let (mut step, mut effect) = Step::start(opts);
         loop {
             let newest = step.newest.as_ref();
             let event = match effect {
@@ -324,7 +324,7 @@ impl Keeper<'_> {
             Action::Disown(state) => {
                 let is_copy = state == TokenState::Copy;
                 let token = if is_copy { token.of_copy() } else { token.of_old_metadata() };
-                tracing::error!("{}", self.tier.refusal(token, newest).await);
+                tracing::error!("{}", self.tier.rejection(token, newest).await);
                 self.commit(image, token).await?;
             }
             Action::Rotate { is_new_lineage, succeeded } => {
@@ -419,13 +419,14 @@ impl Keeper<'_> {
     /// Whether the bucket has any of the segments that this cluster has uploaded.
     async fn has_segments_of(&self, tiers: &Tiers) -> Result<bool, String> {
         let heads = tiers.heads().iter().filter(|(_, head)| head.has_segments()).take(SAMPLES);
-        let folders: Vec<_> = heads.map(|(key, head)| Folder::of(*key, head).segments()).collect();
-        for folder in &folders {
-            if !self.tier.store.list(folder, &|_| true).await.map_err(text)?.is_empty() {
+        let prefixes: Vec<_> =
+            heads.map(|(key, head)| PartitionPrefix::of(*key, head).segments()).collect();
+        for prefix in &prefixes {
+            if !self.tier.store.list(prefix, &|_| true).await.map_err(text)?.is_empty() {
                 return Ok(true);
             }
         }
-        Ok(folders.is_empty())
+        Ok(prefixes.is_empty())
     }
 
     /// Whether the newest backup is of this cluster. Cluster ids can repeat, and a lineage may have
@@ -462,10 +463,12 @@ impl Keeper<'_> {
         }
         let token = Token::parse(image.tiers().owner().map_or("", |token| token));
         let newest = tier.newest_owner().await.map_err(text)?;
-        let found = standing(token, newest.as_ref());
+        let found = ownership(token, newest.as_ref());
         // A copy has the owner's token too, until its keeper has watched the heartbeat.
         let is_covered = self.epoch() <= token.covers;
-        if found == Standing::Owner && (is_covered || !tier.is_disk_copied().await.map_err(text)?) {
+        if found == Ownership::Owner
+            && (is_covered || !tier.is_disk_copied().await.map_err(text)?)
+        {
             return Ok(Claim::Done(format!("This cluster already owns {url}.")));
         }
         if !force {

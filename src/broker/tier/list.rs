@@ -34,7 +34,7 @@ impl Summarized for Page {
 
 /// Whether `segment` stands for offsets whose objects were not found.
 #[must_use]
-pub fn is_gap(segment: &Segment) -> bool {
+pub(crate) fn is_gap(segment: &Segment) -> bool {
     segment.sum().segments == 0 && segment.layout.is_none()
 }
 
@@ -76,7 +76,7 @@ pub fn decode(name: &str, content: &Bytes) -> Result<List, String> {
 
 /// The leader epoch of `offset`; -1 if it is unknown.
 #[must_use]
-pub fn epoch_at(epochs: &[Epoch], offset: Offset) -> LeaderEpoch {
+pub(crate) fn epoch_at(epochs: &[Epoch], offset: Offset) -> LeaderEpoch {
     epochs.iter().rfind(|e| e.start <= offset).map_or(-1, |e| e.epoch)
 }
 
@@ -111,7 +111,7 @@ impl Expiry {
     }
 
     /// Whether the oldest run that is left goes.
-    pub fn takes(&mut self, run: Summary) -> bool {
+    pub(crate) fn takes(&mut self, run: Summary) -> bool {
         let is_excess = self.excess > 0 && run.bytes <= self.excess;
         let goes = run.end <= self.start || is_excess || run.newest_ms < self.before_ms;
         if goes {

@@ -7,9 +7,9 @@
 //!    offset, a summary, and the name of its *root* list in the bucket. Lists and segments are
 //!    never overwritten.
 //! 2. On the leader, `replica/tiered/plan` decides. `copy_driver` uploads a segment and a new root,
-//!    and asks the controller to move the head. That checks the broker epoch, the leader epoch and
-//!    the previous head (`controller/topics/tiered`). Replicas delete local segments only below the
-//!    end of a committed head, after a read-back (`replica/partition/local_copy`).
+//!    and requests that the controller move the head. That checks the broker epoch, the leader
+//!    epoch and the previous head (`controller/topics/tiered`). Replicas delete local segments only
+//!    below the end of a committed head, after a read-back (`replica/partition/local_copy`).
 //! 3. A fetch below the local log takes chunks from `tier/cache`, and never waits there: a download
 //!    wakes it, as an append would.
 //! 4. Before its first upload a leader *surveys* the partition's objects
@@ -45,7 +45,7 @@
 
 pub mod adopt;
 pub mod backup_driver;
-pub mod build;
+pub(crate) mod build;
 mod cache;
 pub(crate) mod disk_driver;
 mod driver;
@@ -74,9 +74,12 @@ pub use self::{
     driver::{Counter, Settings, Tier},
     edit_driver::Edit,
     error::{NotOwner, TierError},
+    read_driver::Miss,
+};
+pub(crate) use self::{
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
-    read_driver::{Miss, Remote, RemoteRead},
+    read_driver::Remote,
 };
 
 /// What a topic's problem names if a remote segment is missing or corrupt.

@@ -21,34 +21,34 @@ pub const SUFFIXES: [&str; 3] = [MANIFEST, INDEXES, LOG];
 /// The list that a head names.
 pub const ROOT: &str = "root";
 /// A list that a root names.
-pub const PAGE: &str = "page";
-/// The folder of all lists.
+pub(crate) const PAGE: &str = "page";
+/// The prefix of all lists.
 pub const LISTS: &str = "vltava/lists";
-/// The folder of the backups of the metadata.
+/// The prefix of the backups of the metadata.
 pub(super) const METADATA: &str = "vltava/metadata";
-/// The folder of the restore points.
-pub const POINTS: &str = "vltava/backup/points";
+/// The prefix of the restore points.
+pub(crate) const POINTS: &str = "vltava/backup/points";
 
 /// Where [`list_name`] puts the id.
 const LIST_ID: Range<usize> = 32..54;
 
 /// Where the objects of one partition are.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Folder {
+pub struct PartitionPrefix {
     /// The topic's name when it was first tiered.
     pub topic: String,
     /// The partition.
     pub key: Key,
 }
 
-impl Folder {
-    /// The folder that `head` names.
+impl PartitionPrefix {
+    /// The prefix that `head` names.
     #[must_use]
     pub fn of(key: Key, head: &Head) -> Self {
         Self { topic: head.folder.clone(), key }
     }
 
-    /// The folder of its segments.
+    /// The prefix of its segments.
     #[must_use]
     pub fn segments(&self) -> String {
         format!("{}-{}/{}", self.topic, self.key.0, self.key.1)
@@ -60,7 +60,7 @@ impl Folder {
         format!("{}/{:020}-{}.{suffix}", self.segments(), segment.base, segment.id)
     }
 
-    /// The folder of its lists.
+    /// The prefix of its lists.
     #[must_use]
     pub fn lists(&self) -> String {
         format!("{LISTS}/{}/{}", self.key.0, self.key.1)
@@ -120,7 +120,7 @@ impl WriterTag {
 
 /// The sequence in the name of a list.
 #[must_use]
-pub fn sequence_of(name: &str) -> Option<u64> {
+pub(crate) fn sequence_of(name: &str) -> Option<u64> {
     name.get(..20)?.parse().ok().filter(|sequence| *sequence < u64::MAX / 4)
 }
 
@@ -139,7 +139,7 @@ pub fn is_root(name: &str) -> bool {
 
 /// Whether `content` has the checksum in the name of its list.
 #[must_use]
-pub fn is_intact(name: &str, content: &[u8]) -> bool {
+pub(crate) fn is_intact(name: &str, content: &[u8]) -> bool {
     let stem = name.rsplit_once('.').map_or("", |(stem, _)| stem);
     stem.ends_with(&format!("-{:08x}", crc32c(content)))
 }

@@ -12,7 +12,7 @@ use super::{
     build::open_from,
     foreign::{Frames, Manifest},
     list::{self, Summarized as _, is_gap, is_skipped},
-    names::{self, Folder, INDEXES, LOG, MANIFEST},
+    names::{self, INDEXES, LOG, MANIFEST, PartitionPrefix},
 };
 use crate::{
     base::{Offset, Uuid},
@@ -78,7 +78,10 @@ impl Tier {
     }
 
     /// Runs work that may block, or takes long.
-    pub async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(crate) async fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
         if self.settings.is_single_threaded {
             return work();
         }
@@ -107,8 +110,12 @@ impl Tier {
     ///
     /// # Errors
     /// As the store's.
-    pub async fn load_list(&self, folder: &Folder, name: &str) -> Result<List, StoreError> {
-        let object = folder.list(name);
+    pub(crate) async fn load_list(
+        &self,
+        prefix: &PartitionPrefix,
+        name: &str,
+    ) -> Result<List, StoreError> {
+        let object = prefix.list(name);
         list::decode(name, &self.store.get(&object, None).await?)
             .map_err(|why| self.corrupt(&object, why))
     }
@@ -117,15 +124,15 @@ impl Tier {
     ///
     /// # Errors
     /// As the store's.
-    pub async fn load_segments(
+    pub(crate) async fn load_segments(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         root: &List,
         from: Offset,
     ) -> Result<Vec<Segment>, StoreError> {
         let mut all = Vec::new();
         for page in root.pages.iter().filter(|page| page.sum().end > from) {
-            all.extend(self.load_list(folder, &page.name).await?.segments);
+            all.extend(self.load_list(prefix, &page.name).await?.segments);
         }
         all.extend(root.segments.iter().cloned());
         all.retain(|segment| segment.sum().end > from);
@@ -140,12 +147,12 @@ impl Tier {
     /// As the store's.
     pub async fn load_index(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
     ) -> Result<SegmentIndex, StoreError> {
-        let name = folder.object(segment, INDEXES);
+        let name = prefix.object(segment, INDEXES);
         if is_gap(segment) {
-            return Err(self.gap_error(folder, segment));
+            return Err(self.gap_error(prefix, segment));
         } else if is_skipped(segment) {
             return Ok(SegmentIndex { layout: Layout::default(), decided_below: 0, frames: None });
         } else if segment.layout.is_some() {
@@ -158,7 +165,7 @@ impl Tier {
             };
             return Ok(SegmentIndex { layout, decided_below, frames: None });
         }
-        let described = folder.object(segment, MANIFEST);
+        let described = prefix.object(segment, MANIFEST);
         let (manifest, indexes) =
             futures::try_join!(self.load_manifest(&described), self.store.get(&name, None))?;
         let frames = manifest.frames().map_err(|why| self.corrupt(&described, why))?;
@@ -176,12 +183,12 @@ impl Tier {
     /// As the store's.
     pub async fn load_chunk(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
         index: &SegmentIndex,
         chunk: usize,
     ) -> Result<Bytes, StoreError> {
-        let name = folder.object(segment, LOG);
+        let name = prefix.object(segment, LOG);
         let extent = index.layout.chunks.get(chunk).and_then(|chunk| chunk.extent);
         self.fetch_pace.take(extent.map_or(0, |extent| extent.length)).await;
         let Some(extent) = extent.filter(|_| segment.layout.is_none()) else {
@@ -204,7 +211,7 @@ impl Tier {
                     .store
                     .get(&name, Some(frames.range(extent).ok_or_else(undecodable)?))
                     .await?;
-                self.offload(move || frames.inflate(extent, &content))
+                self.offload(move || frames.decompress(extent, &content))
                     .await
                     .ok_or_else(undecodable)?
                     .into()
@@ -236,11 +243,11 @@ impl Tier {
     /// which may be lower than the rate at which the disks fill.
     pub(crate) async fn read_back(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
         offsets: Range<Offset>,
     ) -> Result<(), StoreError> {
-        let index = self.load_index(folder, segment).await?;
+        let index = self.load_index(prefix, segment).await?;
         let chunks = &index.layout.chunks;
         let first = chunks.partition_point(|chunk| chunk.offset <= offsets.start).saturating_sub(1);
         let end = chunks.partition_point(|chunk| chunk.offset < offsets.end).max(first);
@@ -250,12 +257,12 @@ impl Tier {
         // Apache Kafka's segments have checksums only in their batches, and do take the quota.
         if segment.layout.is_none() {
             for number in first..end {
-                self.load_chunk(folder, segment, &index, number).await?;
+                self.load_chunk(prefix, segment, &index, number).await?;
             }
             return Ok(());
         }
 
-        let name = &folder.object(segment, LOG);
+        let name = &prefix.object(segment, LOG);
         let requests = coalesce(chunks[first..end].iter().filter_map(|chunk| chunk.extent));
         let check =
             |(range, parts): (Range<u64>, Vec<Extent>)| self.check_extents(name, range, parts);
@@ -295,11 +302,11 @@ impl Tier {
     /// The producers at the end of `segment`.
     pub(crate) async fn producers_after(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
     ) -> Result<Vec<(i64, ProducerEntry)>, StoreError> {
-        let index = self.load_index(folder, segment).await?;
-        self.load_snapshot(&folder.object(segment, INDEXES), &index.layout).await
+        let index = self.load_index(prefix, segment).await?;
+        self.load_snapshot(&prefix.object(segment, INDEXES), &index.layout).await
     }
 
     /// The producers at the end of the remote log.
@@ -308,32 +315,32 @@ impl Tier {
     /// As the store's.
     pub async fn load_producers(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         head: &Head,
     ) -> Result<Vec<(i64, ProducerEntry)>, StoreError> {
-        let last = self.segments_of(folder, head, head.end() - 1).await?.pop();
+        let last = self.segments_of(prefix, head, head.end() - 1).await?.pop();
         // The snapshot of a cut segment is for another offset.
         match last.filter(|last| !last.is_cut) {
-            Some(last) => self.producers_after(folder, &last).await,
+            Some(last) => self.producers_after(prefix, &last).await,
             None => Ok(Vec::new()),
         }
     }
 
-    /// The segments of `folder` that have a manifest, or the newest `count` of them.
+    /// The segments of `prefix` that have a manifest, or the newest `count` of them.
     ///
     /// # Errors
     /// As the store's.
     pub async fn load_candidates(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         count: usize,
     ) -> Result<Vec<Candidate>, StoreError> {
         let is_manifest =
             |name: &str| names::parse_object(name).is_some_and(|(.., suffix)| suffix == MANIFEST);
-        let all = self.store.list(&folder.segments(), &is_manifest).await?;
+        let all = self.store.list(&prefix.segments(), &is_manifest).await?;
         let load = |name: String| async move {
             let id = names::parse_object(&name).map_or(Uuid::ZERO, |(_, id, _)| id);
-            let manifest = self.load_manifest(&format!("{}/{name}", folder.segments())).await?;
+            let manifest = self.load_manifest(&format!("{}/{name}", prefix.segments())).await?;
             Ok(Candidate {
                 id,
                 bytes: manifest.bytes(),
@@ -351,7 +358,7 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    pub async fn delete_objects(
+    pub(crate) async fn delete_objects(
         &self,
         partition: &str,
         names: &[String],
@@ -361,8 +368,8 @@ impl Tier {
         let (count, first) = (names.len(), self.store.url(first));
         let _permit = reason.permit(&partition, format_args!("{count} objects, such as {first}"));
         let kind = |name: &String| (!name.ends_with(names::ROOT), !name.starts_with(names::LISTS));
-        for turn in [(false, false), (true, false), (true, true)] {
-            let some: Vec<_> = names.iter().filter(|name| kind(name) == turn).cloned().collect();
+        for phase in [(false, false), (true, false), (true, true)] {
+            let some: Vec<_> = names.iter().filter(|name| kind(name) == phase).cloned().collect();
             if !some.is_empty() {
                 let done = self.store.delete(some).await;
                 self.deletions.count(done.as_ref().ok().map(|()| 0));
@@ -378,20 +385,20 @@ impl Tier {
         Ok(lists.iter().filter_map(|name| names::key_of_list(name)).collect())
     }
 
-    /// The objects in `folder` that `head` does not name. Names that are not ours are left out.
+    /// The objects in `prefix` that `head` does not name. Names that are not ours are left out.
     ///
     /// # Errors
     /// As the store's.
     pub async fn unlisted(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         head: Option<&Head>,
     ) -> Result<Vec<String>, StoreError> {
         let (mut lists, mut ids) = (BTreeSet::new(), BTreeSet::<Uuid>::new());
         if let Some(head) = head.filter(|head| head.has_segments()) {
-            let root = self.load_list(folder, &head.root).await?;
+            let root = self.load_list(prefix, &head.root).await?;
             for page in &root.pages {
-                let segments = self.load_list(folder, &page.name).await?.segments;
+                let segments = self.load_list(prefix, &page.name).await?.segments;
                 ids.extend(segments.iter().flat_map(|segment| segment.id.parse::<Uuid>()));
             }
             ids.extend(root.segments.iter().flat_map(|segment| segment.id.parse::<Uuid>()));
@@ -403,9 +410,9 @@ impl Tier {
             names::parse_object(name)
                 .is_some_and(|(_, id, suffix)| !ids.contains(&id) || suffix.contains('#'))
         };
-        let lists = self.store.list(&folder.lists(), &is_spare_list).await?;
-        let segments = self.store.list(&folder.segments(), &is_spare).await?;
-        let segments = segments.iter().map(|name| format!("{}/{name}", folder.segments()));
-        Ok(lists.iter().map(|name| folder.list(name)).chain(segments).collect())
+        let lists = self.store.list(&prefix.lists(), &is_spare_list).await?;
+        let segments = self.store.list(&prefix.segments(), &is_spare).await?;
+        let segments = segments.iter().map(|name| format!("{}/{name}", prefix.segments()));
+        Ok(lists.iter().map(|name| prefix.list(name)).chain(segments).collect())
     }
 }

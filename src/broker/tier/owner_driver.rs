@@ -4,7 +4,7 @@
 use super::{
     NotOwner, Tier,
     names::WriterTag,
-    ownership::{Standing, Token, TokenState},
+    ownership::{Ownership, Token, TokenState},
 };
 use crate::{
     base::Mono,
@@ -29,12 +29,12 @@ pub(super) struct Check {
     /// When this token was first checked.
     first: Mono,
     valid_until: Mono,
-    result: Result<Standing, Refused>,
+    result: Result<Ownership, OwnershipError>,
 }
 
 /// Why a cluster is not the owner.
 #[derive(Debug, Clone)]
-struct Refused {
+struct OwnershipError {
     why: String,
     /// When the bucket was first seen to have the token's successor. This broker's metadata may be
     /// about to get that too.
@@ -43,7 +43,7 @@ struct Refused {
     awaits_object: bool,
 }
 
-impl From<String> for Refused {
+impl From<String> for OwnershipError {
     fn from(why: String) -> Self {
         Self { why, succeeded_at: None, awaits_object: false }
     }
@@ -64,8 +64,8 @@ pub(super) fn owner_name(generation: u64) -> String {
     format!("{OWNERS}/{generation:010}")
 }
 
-pub(super) fn standing(token: Token<'_>, newest: Option<&Owner>) -> Standing {
-    token.standing(newest.map(|owner| (owner.generation, &*owner.token)))
+pub(super) fn ownership(token: Token<'_>, newest: Option<&Owner>) -> Ownership {
+    token.ownership(newest.map(|owner| (owner.generation, &*owner.token)))
 }
 
 impl Tier {
@@ -120,8 +120,8 @@ impl Tier {
         self.newest_owner().await
     }
 
-    pub(crate) async fn standing_of(&self, token: Token<'_>) -> Result<Standing, StoreError> {
-        Ok(standing(token, self.newest_owner().await?.as_ref()))
+    pub(crate) async fn ownership_of(&self, token: Token<'_>) -> Result<Ownership, StoreError> {
+        Ok(ownership(token, self.newest_owner().await?.as_ref()))
     }
 
     /// Whether the bucket has had a token of this lineage.
@@ -131,25 +131,25 @@ impl Tier {
     }
 
     /// Why a cluster with `token` must not write, and the fix.
-    pub(super) async fn refusal(&self, token: Token<'_>, newest: Option<&Owner>) -> String {
+    pub(super) async fn rejection(&self, token: Token<'_>, newest: Option<&Owner>) -> String {
         let (url, id) = (self.store.url(""), newest.map_or("", |owner| &owner.cluster_id));
         let stops = "so this cluster uploads and deletes nothing";
-        match standing(token, newest) {
+        match ownership(token, newest) {
             _ if token.is_copy() => format!(
                 "this cluster is a copy of one that has used {url}, so it uploads and deletes \
                  nothing. Set {READ_ONLY}=true; or, if its files were only moved or the other is \
                  gone, run `vltava bucket claim`"
             ),
-            Standing::Forked => format!(
+            Ownership::Forked => format!(
                 "a copy of this cluster has used {url}, or this cluster's metadata is from an old \
                  backup, {stops}. After a start from old disks, run `vltava recover`; otherwise \
                  stop the copy, and run `vltava bucket claim`"
             ),
-            Standing::Foreign if self.was_owner(token).await == Ok(true) => format!(
+            Ownership::Foreign if self.was_owner(token).await == Ok(true) => format!(
                 "cluster {id} was restored from {url} or has claimed it, {stops}. Stop it, or take \
                  the bucket back with `vltava bucket claim`"
             ),
-            Standing::Foreign => {
+            Ownership::Foreign => {
                 // Old metadata does not know the lineage that replaced a deleted owner object.
                 let or_claim = match id == self.settings.cluster_id {
                     true => {
@@ -163,7 +163,7 @@ impl Tier {
                      another prefix, or run `vltava restore`{or_claim}"
                 )
             }
-            Standing::Owner | Standing::Pending | Standing::Lost => format!(
+            Ownership::Owner | Ownership::Pending | Ownership::Lost => format!(
                 "{url} lacks this cluster's object in {OWNERS}, {stops}. Check that it is \
                  mounted and was not emptied, and that {URL} and its endpoint are the same on all \
                  brokers; if the object was deleted, run `vltava bucket claim`"
@@ -171,47 +171,47 @@ impl Tier {
         }
     }
 
-    async fn look_at_owner(&self, tiers: &Tiers) -> Result<Standing, Refused> {
+    async fn look_at_owner(&self, tiers: &Tiers) -> Result<Ownership, OwnershipError> {
         let mut newest = self.newest_owner().await.map_err(|e| e.to_string())?;
         let Some(text) = tiers.owner() else {
             return match newest {
-                None => Ok(Standing::Owner),
-                Some(owner) => Err(self.refusal(Token::parse(""), Some(&owner)).await.into()),
+                None => Ok(Ownership::Owner),
+                Some(owner) => Err(self.rejection(Token::parse(""), Some(&owner)).await.into()),
             };
         };
         let token = Token::parse(text);
         let is_unclaimed = self.is_unclaimed(token, tiers, newest.as_ref());
         if !token.is_copy() && is_unclaimed.await.map_err(|e| e.to_string())? {
             if self.broker_epoch.get().is_some() || token.state() != TokenState::Initial {
-                return Ok(Standing::Pending);
+                return Ok(Ownership::Pending);
             }
             let claimed = self.claim(newest.as_ref(), &self.settings.cluster_id, text).await;
             newest = claimed.map_err(|e| e.to_string())?;
         }
-        match standing(token, newest.as_ref()) {
-            found @ (Standing::Owner | Standing::Pending) if !token.is_copy() => Ok(found),
+        match ownership(token, newest.as_ref()) {
+            found @ (Ownership::Owner | Ownership::Pending) if !token.is_copy() => Ok(found),
             found => {
-                let may_be_late = found == Standing::Forked && token.covers >= 0;
+                let may_be_late = found == Ownership::Forked && token.covers >= 0;
                 let succeeded_at = may_be_late.then(|| self.clock.now().mono);
                 let next = newest.as_ref().map_or(0, |owner| owner.generation) + 1;
-                let why = self.refusal(token, newest.as_ref()).await;
-                Err(Refused { why, succeeded_at, awaits_object: token.generation == next })
+                let why = self.rejection(token, newest.as_ref()).await;
+                Err(OwnershipError { why, succeeded_at, awaits_object: token.generation == next })
             }
         }
     }
 
     /// `Owner` or `Pending`, and whether that has lasted too long.
-    async fn check(&self, tiers: &Tiers) -> Result<(Standing, bool), NotOwner> {
+    async fn check(&self, tiers: &Tiers) -> Result<(Ownership, bool), NotOwner> {
         if self.is_read_only() {
             return Err(NotOwner::Denied(format!("this broker has {READ_ONLY}=true")));
         }
-        let (asked, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
+        let (requested, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
         *self.writer.lock() =
             token.as_ref().map(|t| WriterTag::of_lineage(Token::parse(t).lineage));
         let mut last = self.ownership.lock().await;
         let known = last.take().filter(|check| check.token == token);
         let check = match known {
-            Some(check) if asked < check.valid_until => check,
+            Some(check) if requested < check.valid_until => check,
             known => {
                 let began = self.clock.now().mono;
                 let mut result = self.look_at_owner(tiers).await;
@@ -221,10 +221,10 @@ impl Tier {
                 let first = known.map_or(began, |known| known.first);
                 let is_new = began < first.after_ms(PENDING_MS_MAX);
                 let valid_until = match result {
-                    Ok(Standing::Owner) => began.after_ms(CHECK_LASTS_MS),
+                    Ok(Ownership::Owner) => began.after_ms(CHECK_LASTS_MS),
                     Ok(_) => began.after_ms(PENDING_CHECK_LASTS_MS),
                     // A claim that has succeeded must apply at once, on every broker.
-                    Err(Refused { awaits_object: true, .. }) if is_new => began,
+                    Err(OwnershipError { awaits_object: true, .. }) if is_new => began,
                     // Those who have waited for a failure need not each wait for another.
                     Err(_) => self.clock.now().mono.after_ms(CHECK_LASTS_MS),
                 };
@@ -232,15 +232,16 @@ impl Tier {
             }
         };
         let check = last.insert(check);
-        let standing = check.result.clone().map_err(|Refused { why, succeeded_at, .. }| {
-            let is_early = succeeded_at.is_some_and(|at| asked < at.after_ms(APPLY_MS_MAX));
-            if is_early { NotOwner::Waiting } else { NotOwner::Denied(why) }
-        })?;
+        let ownership =
+            check.result.clone().map_err(|OwnershipError { why, succeeded_at, .. }| {
+                let is_early = succeeded_at.is_some_and(|at| requested < at.after_ms(APPLY_MS_MAX));
+                if is_early { NotOwner::Waiting } else { NotOwner::Denied(why) }
+            })?;
         let covers = tiers.owner().map_or(i64::MAX, |token| Token::parse(token).covers);
         if self.broker_epoch.get().is_some_and(|epoch| !(0..=covers).contains(&*epoch.borrow())) {
             return Err(NotOwner::Waiting);
         }
-        Ok((standing, check.first.after_ms(PENDING_MS_MAX) < asked))
+        Ok((ownership, check.first.after_ms(PENDING_MS_MAX) < requested))
     }
 
     /// Whether a cluster with `tiers` may write and delete. Unless a keeper does so, it claims a
@@ -250,9 +251,9 @@ impl Tier {
     /// Why not.
     pub async fn check_owner(&self, tiers: &Tiers) -> Result<(), NotOwner> {
         match self.check(tiers).await? {
-            (Standing::Owner, _) => Ok(()),
+            (Ownership::Owner, _) => Ok(()),
             (_, false) => Err(NotOwner::Waiting),
-            (_, true) => Err(NotOwner::Denied(self.refusal(Token::parse(""), None).await)),
+            (_, true) => Err(NotOwner::Denied(self.rejection(Token::parse(""), None).await)),
         }
     }
 
@@ -260,7 +261,7 @@ impl Tier {
     /// deletions end that.
     pub(crate) async fn check_deleter(&self, tiers: &Tiers) -> Result<(), NotOwner> {
         match self.check(tiers).await? {
-            (Standing::Owner, _) | (_, true) => Ok(()),
+            (Ownership::Owner, _) | (_, true) => Ok(()),
             (_, false) => Err(NotOwner::Waiting),
         }
     }

@@ -11,11 +11,11 @@
 //!
 //! Invariants:
 //! - A token is committed before its object is created, and names that object. So a crash between
-//!   the two is told from another cluster's claim.
+//!   the two is distinguished from another cluster's claim.
 //! - A token that begins a lineage because the owner object was lost names the token of the last
 //!   heartbeat. So the bucket stays this cluster's while the store rejects the new object.
 //! - A cluster with restore points replaces its first token once that has its object. So a later
-//!   token tells an emptied bucket from one that has rejected the first write.
+//!   token distinguishes an emptied bucket from one that has rejected the first write.
 //! - A copy that starts while the original is down is known by its directory (`disk_driver`). One
 //!   that is not replaces the token, which the original notices.
 //! - A cluster that starts from old disks finds a newer backup of its metadata, and stops too.
@@ -31,7 +31,7 @@ use bytes::Bytes;
 use crate::base::Mono;
 
 /// The longest period of a heartbeat.
-pub const PERIOD_MS_MAX: i64 = 10_000;
+pub(crate) const PERIOD_MS_MAX: i64 = 10_000;
 /// The ids of tokens that name no object, as the metadata has them.
 const COPY: &str = "copy";
 const RECOVERED: &str = "recovered";
@@ -97,13 +97,13 @@ impl<'a> Token<'a> {
 
     /// See [`TokenState::Copy`].
     #[must_use]
-    pub const fn of_copy(self) -> Self {
+    pub(crate) const fn of_copy(self) -> Self {
         Self { generation: 0, id: COPY, covers: -1, ..self }
     }
 
     /// See [`TokenState::Behind`].
     #[must_use]
-    pub const fn of_old_metadata(self) -> Self {
+    pub(crate) const fn of_old_metadata(self) -> Self {
         Self { id: BEHIND, ..self.of_copy() }
     }
 
@@ -140,22 +140,22 @@ impl<'a> Token<'a> {
 
     /// What the `newest` owner object, with its number, means for this token.
     #[must_use]
-    pub fn standing(&self, newest: Option<(u64, &str)>) -> Standing {
+    pub fn ownership(&self, newest: Option<(u64, &str)>) -> Ownership {
         let Some((generation, text)) = newest.filter(|(_, text)| !text.is_empty()) else {
-            return Standing::Lost;
+            return Ownership::Lost;
         };
         let owner = Token::parse(text);
         let is_recovered = self.state() == TokenState::Recovered;
         if owner == *self || (is_recovered && owner.lineage == self.lineage) {
-            Standing::Owner
+            Ownership::Owner
         } else if generation + 1 == self.generation && owner.lineage == self.lineage {
-            Standing::Pending
+            Ownership::Pending
         } else if generation < self.generation {
-            Standing::Lost
+            Ownership::Lost
         } else if owner.lineage == self.lineage {
-            Standing::Forked
+            Ownership::Forked
         } else {
-            Standing::Foreign
+            Ownership::Foreign
         }
     }
 }
@@ -172,7 +172,7 @@ impl fmt::Display for Token<'_> {
 
 /// How a token stands with the bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum Ownership {
     /// The newest object has it.
     Owner,
     /// Its object is the next to be created.
@@ -260,21 +260,21 @@ mod tests {
 
     #[test]
     fn a_token_stands_by_its_own_object() {
-        for (token, newest, standing) in [
-            ("a", Some((1, "a")), Standing::Owner),
-            ("a", None, Standing::Lost),
-            ("a", Some((2, "a.2.x.7")), Standing::Forked),
-            ("a.1.x.7", None, Standing::Lost),
-            ("a.3.x.7", Some((2, "a")), Standing::Pending),
-            ("a.3.x.7", Some((3, "a.3.x.7")), Standing::Owner),
-            ("a.3.x.7", Some((3, "a.3.y.7")), Standing::Forked),
-            ("a.3.x.7", Some((3, "")), Standing::Lost),
-            ("a.3.x.7", Some((2, "b")), Standing::Lost),
-            ("a.3.x.7", Some((4, "b")), Standing::Foreign),
-            ("a.0.recovered.-1", Some((9, "a.9.z.50")), Standing::Owner),
-            ("a.0.recovered.-1", Some((9, "b.9.z.50")), Standing::Foreign),
+        for (token, newest, ownership) in [
+            ("a", Some((1, "a")), Ownership::Owner),
+            ("a", None, Ownership::Lost),
+            ("a", Some((2, "a.2.x.7")), Ownership::Forked),
+            ("a.1.x.7", None, Ownership::Lost),
+            ("a.3.x.7", Some((2, "a")), Ownership::Pending),
+            ("a.3.x.7", Some((3, "a.3.x.7")), Ownership::Owner),
+            ("a.3.x.7", Some((3, "a.3.y.7")), Ownership::Forked),
+            ("a.3.x.7", Some((3, "")), Ownership::Lost),
+            ("a.3.x.7", Some((2, "b")), Ownership::Lost),
+            ("a.3.x.7", Some((4, "b")), Ownership::Foreign),
+            ("a.0.recovered.-1", Some((9, "a.9.z.50")), Ownership::Owner),
+            ("a.0.recovered.-1", Some((9, "b.9.z.50")), Ownership::Foreign),
         ] {
-            assert_eq!(Token::parse(token).standing(newest), standing, "{token} {newest:?}");
+            assert_eq!(Token::parse(token).ownership(newest), ownership, "{token} {newest:?}");
             assert_eq!(Token::parse(token).to_string(), token);
         }
         assert!(Token::parse("a.3.x.7").of_copy().of_recovery().is_copy());

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{
     Tier,
-    names::{Folder, LOG},
+    names::{LOG, PartitionPrefix},
 };
 use crate::{
     config::tier::{ENCRYPTION_KEY, URL},
@@ -58,13 +58,13 @@ impl Tier {
         heads.truncate(SAMPLES);
 
         for (key, head) in heads {
-            let folder = Folder::of(*key, head);
-            let segments = match self.segments_of(&folder, head, head.start).await {
+            let prefix = PartitionPrefix::of(*key, head);
+            let segments = match self.segments_of(&prefix, head, head.start).await {
                 Err(failed) if failed.is_request_failure() => return Err(failed),
                 listed => listed.unwrap_or_default(),
             };
             if let Some(oldest) = segments.first() {
-                self.probe_object(&folder.object(oldest, LOG)).await?;
+                self.probe_object(&prefix.object(oldest, LOG)).await?;
             }
         }
         Ok(())

@@ -11,7 +11,7 @@ use super::{
     build::CHUNK_BYTES,
     cache::{Id, State},
     list::Summarized as _,
-    names::Folder,
+    names::PartitionPrefix,
 };
 use crate::{
     base::{
@@ -52,14 +52,14 @@ pub enum Miss {
 
 /// Whole batches of one segment.
 #[derive(Debug, Default)]
-pub struct RemoteRead {
+pub(crate) struct RemoteRead {
     /// Empty if the first batch does not fit, or if there is none.
     pub slices: Vec<FileSlice>,
     /// Of all slices.
     pub bytes: usize,
     /// The offset after them. Without a batch it is the remote log's end: compaction leaves gaps.
     pub next: Offset,
-    /// The aborted transactions among them, if they were asked for.
+    /// The aborted transactions among them, if they were requested.
     pub aborted: Vec<AbortedTxn>,
     /// The markers of further ones may be in the local log.
     pub needs_local_aborts: bool,
@@ -117,7 +117,7 @@ impl File for Memory {
 }
 
 /// A response keeps its chunks after the cache has evicted them, so they count as its memory.
-/// `None` if there is no room.
+/// `None` if memory is short.
 fn counted(chunk: Bytes) -> Option<Bytes> {
     let Some(flow) = Flow::current() else { return Some(chunk) };
     Some(RESPONSES.try_claim_piece(&flow, chunk.len())?.attach(chunk))
@@ -129,12 +129,12 @@ fn slice(chunk: &Bytes, pos: usize, len: usize) -> FileSlice {
 
 impl Tier {
     /// Why the last download has failed, if it was not for its object.
-    pub fn read_failure(&self) -> Option<String> {
+    pub(crate) fn read_failure(&self) -> Option<String> {
         self.failures.lock().of_requests(self.clock.now().mono)
     }
 
     /// The objects of a partition that readers have lately found missing or corrupt.
-    pub fn bad_objects(&self, key: Key, head: &Head) -> Vec<String> {
+    pub(crate) fn bad_objects(&self, key: Key, head: &Head) -> Vec<String> {
         self.failures.lock().of_partition(key, head, self.clock.now().mono)
     }
 
@@ -174,7 +174,7 @@ impl Tier {
 
 /// The remote log of one partition.
 #[derive(Debug, Clone, Copy)]
-pub struct Remote<'a> {
+pub(crate) struct Remote<'a> {
     /// The bucket.
     pub tier: &'a Arc<Tier>,
     /// The partition.
@@ -189,7 +189,7 @@ impl Remote<'_> {
         &self,
         (id, end): (&Id, Offset),
         (bytes, is_ahead): (u64, bool),
-        load: impl FnOnce(Arc<Tier>, Folder) -> F,
+        load: impl FnOnce(Arc<Tier>, PartitionPrefix) -> F,
     ) -> Result<Item, Miss>
     where
         F: Future<Output = Result<Item, StoreError>> + Send + 'static,
@@ -207,20 +207,20 @@ impl Remote<'_> {
             Some(State::Loading) | None => return Err(Miss::Pending),
         }
         let (tier, key, id) = (Arc::clone(self.tier), self.key, id.clone());
-        let loading = load(Arc::clone(&tier), Folder::of(key, self.head));
+        let loading = load(Arc::clone(&tier), PartitionPrefix::of(key, self.head));
         self.tier.runtime.spawn(async move {
-            let turn = tier.downloads.acquire().await;
+            let permit = tier.downloads.acquire().await;
             let result = loading.await;
-            drop(turn);
+            drop(permit);
             tier.loaded((key, id, end), result);
         });
         Err(Miss::Pending)
     }
 
     fn list(&self, name: &str, end: Offset) -> Result<Arc<List>, Miss> {
-        let load = |tier: Arc<Tier>, folder| {
+        let load = |tier: Arc<Tier>, prefix| {
             let (name, head) = (name.to_owned(), self.head.clone());
-            async move { Ok(Item::List(tier.list_or_rebuilt(&folder, &head, &name).await?.into())) }
+            async move { Ok(Item::List(tier.list_or_rebuilt(&prefix, &head, &name).await?.into())) }
         };
         match self.get((&(name.to_owned(), None), end), (ESTIMATED_BYTES, false), load)? {
             Item::List(list) => Ok(list),
@@ -229,9 +229,9 @@ impl Remote<'_> {
     }
 
     fn index(&self, segment: &Segment) -> Result<Arc<SegmentIndex>, Miss> {
-        let load = |tier: Arc<Tier>, folder| {
+        let load = |tier: Arc<Tier>, prefix| {
             let segment = segment.clone();
-            async move { Ok(Item::Index(tier.load_index(&folder, &segment).await?.into())) }
+            async move { Ok(Item::Index(tier.load_index(&prefix, &segment).await?.into())) }
         };
         let id = (segment.id.clone(), None);
         match self.get((&id, segment.sum().end), (ESTIMATED_BYTES, false), load)? {
@@ -240,7 +240,7 @@ impl Remote<'_> {
         }
     }
 
-    /// With the number of chunks that were read `ahead` when it was first asked for.
+    /// With the number of chunks that were read `ahead` when it was first requested.
     fn chunk(
         &self,
         segment: &Segment,
@@ -248,10 +248,10 @@ impl Remote<'_> {
         number: usize,
         ahead: usize,
     ) -> Result<(Bytes, usize), Miss> {
-        let load = |tier: Arc<Tier>, folder| {
+        let load = |tier: Arc<Tier>, prefix| {
             let (segment, index) = (segment.clone(), Arc::clone(index));
             async move {
-                Ok(Item::Chunk(tier.load_chunk(&folder, &segment, &index, number).await?, ahead))
+                Ok(Item::Chunk(tier.load_chunk(&prefix, &segment, &index, number).await?, ahead))
             }
         };
         let bytes = index.layout.chunks[number].extent.map_or(0, |extent| extent.length);
@@ -404,17 +404,7 @@ impl Remote<'_> {
     ///
     /// # Errors
     /// See [`Miss`].
-    pub fn read(
-        &self,
-        from: Offset,
-        limit: (usize, bool),
-        wants_aborts: bool,
-    ) -> Result<RemoteRead, Miss> {
-        self.read_with(from, limit, Aborts::new(wants_aborts, Offset::MAX))
-    }
-
-    /// As [`Remote::read`], beside a local log.
-    pub(crate) fn read_with(
+    pub(crate) fn read(
         &self,
         from: Offset,
         limit: (usize, bool),
@@ -437,7 +427,7 @@ impl Remote<'_> {
     ///
     /// # Errors
     /// See [`Miss`].
-    pub fn batch_for_timestamp(
+    pub(crate) fn batch_for_timestamp(
         &self,
         timestamp: i64,
         mut from: Offset,

@@ -21,7 +21,7 @@ use crate::{
     pb::tier::{Epoch, Extent, List, Restored, Segment},
 };
 
-/// Which lists and segments can be of a head's log. After a restore from a point, a folder has
+/// Which lists and segments can be of a head's log. After a restore from a point, a prefix has
 /// several histories with the same offsets, and the highest epochs need not be the head's.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct History {

@@ -1,4 +1,4 @@
-//! What a partition's folders hold: its list as far as that can be read, completed from the
+//! What a partition's prefixes hold: its list as far as that can be read, completed from the
 //! segments (`rebuild`). Nothing here writes, so readers and read-only clusters use it too.
 
 use std::{
@@ -15,7 +15,7 @@ use super::{
     edit_driver::head_of,
     foreign,
     list::{self, Summarized as _, is_gap, is_skipped},
-    names::{self, Folder, INDEXES, LOG, MANIFEST, ROOT},
+    names::{self, INDEXES, LOG, MANIFEST, PartitionPrefix, ROOT},
     objects_driver::CONCURRENCY,
     rebuild::{self, History},
 };
@@ -42,7 +42,7 @@ const fn key_of_candidate(candidate: &Candidate) -> SegmentKey {
 /// The objects of a partition.
 #[derive(Debug)]
 pub(crate) struct Inventory {
-    pub(crate) folder: Folder,
+    pub(crate) prefix: PartitionPrefix,
     /// The names of its lists, in order.
     pub(crate) lists: Vec<String>,
     /// The sizes of each segment's objects, finished or not, by suffix.
@@ -60,7 +60,7 @@ impl Inventory {
     }
 
     pub(crate) fn name(&self, (base, id): SegmentKey, suffix: &str) -> String {
-        self.folder.object(&Segment { base, id: id.to_string(), ..Segment::default() }, suffix)
+        self.prefix.object(&Segment { base, id: id.to_string(), ..Segment::default() }, suffix)
     }
 
     /// The names of the segment's objects, the manifest first: without it a half-deleted segment
@@ -130,20 +130,23 @@ fn unless_bad<T>(
 impl Tier {
     pub(crate) async fn inventory(
         &self,
-        folder: Folder,
+        prefix: PartitionPrefix,
         lists: Vec<String>,
     ) -> Result<Inventory, StoreError> {
         let mut segments = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for (name, size) in self.store.sizes(&folder.segments(), &|_| true).await? {
+        for (name, size) in self.store.sizes(&prefix.segments(), &|_| true).await? {
             if let Some((base, id, suffix)) = names::parse_object(&name) {
                 segments.entry((base, id)).or_default().insert(suffix.to_owned(), size);
             }
         }
-        Ok(Inventory { folder, lists, segments })
+        Ok(Inventory { prefix, lists, segments })
     }
 
-    pub(crate) async fn lists_of(&self, folder: &Folder) -> Result<Vec<String>, StoreError> {
-        self.store.list(&folder.lists(), &|name| names::sequence_of(name).is_some()).await
+    pub(crate) async fn lists_of(
+        &self,
+        prefix: &PartitionPrefix,
+    ) -> Result<Vec<String>, StoreError> {
+        self.store.list(&prefix.lists(), &|name| names::sequence_of(name).is_some()).await
     }
 
     /// The newest root of a partition that can be read, or an empty list.
@@ -151,24 +154,24 @@ impl Tier {
     /// # Errors
     /// A request failed.
     pub async fn newest_root(&self, key: Key) -> Result<List, StoreError> {
-        let folder = Folder { topic: String::new(), key };
-        for name in self.store.list(&folder.lists(), &names::is_root).await?.iter().rev() {
-            if let Some(root) = unless_bad(self.load_list(&folder, name).await, &mut Vec::new())? {
+        let prefix = PartitionPrefix { topic: String::new(), key };
+        for name in self.store.list(&prefix.lists(), &names::is_root).await?.iter().rev() {
+            if let Some(root) = unless_bad(self.load_list(&prefix, name).await, &mut Vec::new())? {
                 return Ok(root);
             }
         }
         Ok(List::default())
     }
 
-    pub(super) fn gap_error(&self, folder: &Folder, gap: &Segment) -> StoreError {
-        let (url, last) = (self.store.url(&folder.segments()), gap.sum().end - 1);
+    pub(super) fn gap_error(&self, prefix: &PartitionPrefix, gap: &Segment) -> StoreError {
+        let (url, last) = (self.store.url(&prefix.segments()), gap.sum().end - 1);
         StoreError::Missing(format!("a segment for offsets {} to {last} in {url}", gap.base))
     }
 
     /// Why the records of `segment` cannot be read, as far as the names and sizes show.
     pub(crate) fn defect(&self, inventory: &Inventory, segment: &Segment) -> Option<StoreError> {
         if is_gap(segment) {
-            return Some(self.gap_error(&inventory.folder, segment));
+            return Some(self.gap_error(&inventory.prefix, segment));
         }
         // Only their manifests have the sizes of the plug-in's objects. Ours need no manifest.
         let least = match segment.layout {
@@ -177,7 +180,7 @@ impl Tier {
             None => vec![(LOG, 1), (INDEXES, 1), (MANIFEST, 1)],
         };
         least.into_iter().find_map(|(suffix, least)| {
-            let name = inventory.folder.object(segment, suffix);
+            let name = inventory.prefix.object(segment, suffix);
             match inventory.size(key_of(segment), suffix) {
                 None => Some(StoreError::Missing(self.store.url(&name))),
                 Some(size) => (size < least)
@@ -231,13 +234,13 @@ impl Tier {
     /// The first root that can be read, and the segments of those of its pages that can.
     async fn first_root(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         names: Vec<&str>,
         wanted: &Wanted<'_>,
         problems: &mut Vec<StoreError>,
     ) -> Result<Option<(String, List, Vec<Segment>)>, StoreError> {
         for name in names {
-            let Some(root) = unless_bad(self.load_list(folder, name).await, problems)? else {
+            let Some(root) = unless_bad(self.load_list(prefix, name).await, problems)? else {
                 continue;
             };
             if name != wanted.root && !wanted.history.has_root(&root) {
@@ -245,7 +248,7 @@ impl Tier {
             }
             let mut segments = Vec::new();
             for page in &root.pages {
-                let page = unless_bad(self.load_list(folder, &page.name).await, problems)?;
+                let page = unless_bad(self.load_list(prefix, &page.name).await, problems)?;
                 segments.extend(page.unwrap_or_default().segments);
             }
             segments.extend(root.segments.iter().cloned());
@@ -316,20 +319,20 @@ impl Tier {
         Ok(())
     }
 
-    /// The list of `folder`. A root names its own folder, so the topic there may be unknown.
+    /// The list of `prefix`. A root names its own prefix, so the topic there may be unknown.
     pub(crate) async fn find(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         wanted: Wanted<'_>,
     ) -> Result<Found, StoreError> {
-        let (lists, mut problems) = (self.lists_of(folder).await?, Vec::new());
+        let (lists, mut problems) = (self.lists_of(prefix).await?, Vec::new());
         let others = lists.iter().rev().filter(|name| names::is_root(name) && *name != wanted.root);
         let roots = Some(wanted.root).filter(|name| !name.is_empty());
         let roots = roots.into_iter().chain(others.map(String::as_str)).collect();
-        let first = self.first_root(folder, roots, &wanted, &mut problems).await?;
+        let first = self.first_root(prefix, roots, &wanted, &mut problems).await?;
         let (name, root, mut listed) = first.unwrap_or_default();
-        let topic = if name.is_empty() { &folder.topic } else { &root.folder }.clone();
-        let inventory = self.inventory(Folder { topic, key: folder.key }, lists).await?;
+        let topic = if name.is_empty() { &prefix.topic } else { &root.folder }.clone();
+        let inventory = self.inventory(PartitionPrefix { topic, key: prefix.key }, lists).await?;
         let Range { mut start, end } = wanted.offsets;
         let limit = if wanted.is_open { Offset::MAX } else { end };
         if wanted.is_open {
@@ -354,7 +357,7 @@ impl Tier {
         let end = list.segments.last().map_or(end, |last| last.sum().end.max(end));
         let now_ms = self.clock.now().wall_ms;
         rebuild::add_gaps(&mut list.segments, start..end, now_ms, || self.entropy.uuid());
-        (list.folder, list.start) = (inventory.folder.topic.clone(), start);
+        (list.folder, list.start) = (inventory.prefix.topic.clone(), start);
         list.epochs = list::epochs_between(&list.epochs, start, end);
         let is_same = !name.is_empty() && rebuild::is_same(&listed, &list.segments);
         Ok(Found { root: is_same.then_some((name, root)), list, inventory, problems })
@@ -363,13 +366,13 @@ impl Tier {
     /// The list `name` of `head`, or all its segments in place of one that is missing or corrupt.
     pub(crate) async fn list_or_rebuilt(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         head: &Head,
         name: &str,
     ) -> Result<List, StoreError> {
-        match self.load_list(folder, name).await {
+        match self.load_list(prefix, name).await {
             Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => {
-                Ok(self.find(folder, Wanted::of(head)).await?.list)
+                Ok(self.find(prefix, Wanted::of(head)).await?.list)
             }
             loaded => loaded,
         }
@@ -381,17 +384,17 @@ impl Tier {
     /// A request failed.
     pub async fn segments_of(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         head: &Head,
         from: Offset,
     ) -> Result<Vec<Segment>, StoreError> {
         if !head.has_segments() {
             return Ok(Vec::new());
         }
-        let root = self.list_or_rebuilt(folder, head, &head.root).await?;
-        let mut segments = match self.load_segments(folder, &root, from).await {
+        let root = self.list_or_rebuilt(prefix, head, &head.root).await?;
+        let mut segments = match self.load_segments(prefix, &root, from).await {
             Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => {
-                self.find(folder, Wanted::of(head)).await?.list.segments
+                self.find(prefix, Wanted::of(head)).await?.list.segments
             }
             loaded => loaded?,
         };
@@ -404,8 +407,8 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    pub async fn newest(&self, folder: &Folder) -> Result<Newest, StoreError> {
-        self.newest_within(folder, None).await
+    pub async fn newest(&self, prefix: &PartitionPrefix) -> Result<Newest, StoreError> {
+        self.newest_within(prefix, None).await
     }
 
     /// As [`Tier::newest`], for a log that starts at `known.start` or later, and ends at
@@ -416,24 +419,24 @@ impl Tier {
     /// A request failed.
     pub async fn newest_within(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         known: Option<Range<Offset>>,
     ) -> Result<Newest, StoreError> {
-        self.newest_after(folder, known, &Head::default()).await
+        self.newest_after(prefix, known, &Head::default()).await
     }
 
     async fn newest_in(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         known: Option<Range<Offset>>,
         history: History,
     ) -> Result<Newest, StoreError> {
         let (is_start_unknown, offsets) = (known.is_none(), known.unwrap_or(0..0));
         let wanted = Wanted { root: "", offsets, is_open: true, is_start_unknown, history };
-        let Found { list, root, inventory, mut problems } = self.find(folder, wanted).await?;
+        let Found { list, root, inventory, mut problems } = self.find(prefix, wanted).await?;
         let sequence = inventory.sequence();
         // A list that is lost costs nothing.
-        let lists = self.store.url(&folder.lists());
+        let lists = self.store.url(&prefix.lists());
         let is_list = |e: &StoreError| {
             let (StoreError::Missing(url)
             | StoreError::Corrupt(url, _)
@@ -461,10 +464,10 @@ impl Tier {
     /// A request failed.
     pub async fn newest_after(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         known: Option<Range<Offset>>,
         head: &Head,
     ) -> Result<Newest, StoreError> {
-        self.newest_in(folder, known, History::after(head)).await
+        self.newest_in(prefix, known, History::after(head)).await
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{
     Tier,
     list::{Summarized as _, is_skipped},
-    names::Folder,
+    names::PartitionPrefix,
 };
 use crate::{
     base::Offset,
@@ -20,14 +20,14 @@ impl Tier {
     ///
     /// # Errors
     /// As the store's.
-    pub async fn read_for_repair(
+    pub(crate) async fn read_for_repair(
         &self,
         key: Key,
         head: &Head,
         offsets: Range<Offset>,
     ) -> Result<PeerRead, StoreError> {
-        let folder = Folder::of(key, head);
-        let mut root = self.list_or_rebuilt(&folder, head, &head.root).await?;
+        let prefix = PartitionPrefix::of(key, head);
+        let mut root = self.list_or_rebuilt(&prefix, head, &head.root).await?;
         let epochs = root.epochs.iter().map(|e| (e.epoch, e.start)).collect();
         let mut read = PeerRead {
             log_start: head.start,
@@ -41,13 +41,13 @@ impl Tier {
         }
         // Only the page with the offset is needed.
         root.pages.truncate(root.pages.partition_point(|page| page.sum().end <= offsets.start) + 1);
-        let segments = self.load_segments(&folder, &root, offsets.start).await?;
+        let segments = self.load_segments(&prefix, &root, offsets.start).await?;
         let Some(segment) = segments.first().filter(|s| !is_skipped(s)) else { return Ok(read) };
         let (index, end) =
-            (self.load_index(&folder, segment).await?, offsets.end.min(segment.sum().end));
+            (self.load_index(&prefix, segment).await?, offsets.end.min(segment.sum().end));
         let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= offsets.start);
         for number in first.saturating_sub(1)..index.layout.chunks.len() {
-            let chunk = self.load_chunk(&folder, segment, &index, number).await?;
+            let chunk = self.load_chunk(&prefix, segment, &index, number).await?;
             let (mut start, mut stop) = (0, 0);
             for (h, _) in batches(&chunk).map_while(Result::ok) {
                 if h.next_offset() > end {

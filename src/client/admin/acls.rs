@@ -17,9 +17,9 @@ pub async fn describe(
     resource: Option<&Resource>,
     found: &mut Rules,
 ) -> Result<(), AdminError> {
-    let answer = admin.ask(&rules::question(resource), |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
-    for r in answer.resources {
+    let response = admin.call(&rules::describe_request(resource), |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
+    for r in response.resources {
         let resource =
             Resource { kind: r.resource_type, name: r.resource_name, pattern: r.pattern_type };
         found.entry(resource).or_default().extend(r.acls.into_iter().map(|acl| Entry {
@@ -58,10 +58,10 @@ pub async fn add(
         }
         let creations = new.iter().map(|entry| rules::creation(&resource, entry)).collect();
         let request = CreateAclsRequest { creations };
-        let answer = admin
-            .ask(&request, |r| r.results.first().map_or(ErrorCode::None, |r| r.error_code))
+        let response = admin
+            .call(&request, |r| r.results.first().map_or(ErrorCode::None, |r| r.error_code))
             .await?;
-        for result in answer.results {
+        for result in response.results {
             AdminError::check(result.error_code, result.error_message)?;
         }
         added.insert(resource, new);
@@ -78,10 +78,10 @@ pub async fn remove(admin: &mut Admin, wanted: &Rules) -> Result<Rules, AdminErr
             filters.push(rules::removal(resource, None));
         }
         let request = DeleteAclsRequest { filters };
-        let answer = admin
-            .ask(&request, |r| r.filter_results.first().map_or(ErrorCode::None, |f| f.error_code))
+        let response = admin
+            .call(&request, |r| r.filter_results.first().map_or(ErrorCode::None, |f| f.error_code))
             .await?;
-        for result in answer.filter_results {
+        for result in response.filter_results {
             AdminError::check(result.error_code, result.error_message)?;
             for acl in result.matching_acls {
                 AdminError::check(acl.error_code, acl.error_message)?;

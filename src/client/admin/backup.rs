@@ -24,7 +24,7 @@ async fn poll(
 ) -> Result<Status, AdminError> {
     let backup = check.to_be_bytes().to_vec().into();
     let request = TierRequest { action: action::STATUS, backup, ..Default::default() };
-    let response = manager.ask_node(&address(broker)?, &request).await?;
+    let response = manager.call_node(&address(broker)?, &request).await?;
     AdminError::check(response.error_code, response.error_message.clone())?;
 
     if response.backup.is_empty() {

@@ -91,7 +91,7 @@ pub enum Change {
 impl Change {
     /// Whether a cluster can validate it without making it.
     #[must_use]
-    pub const fn can_be_validated(&self) -> bool {
+    pub(crate) const fn can_be_validated(&self) -> bool {
         matches!(
             self,
             Self::CreateTopic { .. }
@@ -332,6 +332,6 @@ impl Admin {
                 .and_then(|done| done.err()?.code())
                 .unwrap_or(ErrorCode::None)
         };
-        Ok(read(&Box::pin(self.ask(request, first)).await?))
+        Ok(read(&Box::pin(self.call(request, first)).await?))
     }
 }

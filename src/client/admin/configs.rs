@@ -48,7 +48,7 @@ impl Kind {
 pub type Change = (String, Option<String>);
 
 impl Admin {
-    /// The values of one resource, by key. A broker is asked itself, as only it knows its file.
+    /// The values of one resource, by key. A broker is queried directly, as only it knows its file.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -67,9 +67,9 @@ impl Admin {
             include_synonyms,
             include_documentation: false,
         };
-        let answer = self.ask_about(kind, name, &request, |_| ErrorCode::None).await?;
+        let response = self.call_for_resource(kind, name, &request, |_| ErrorCode::None).await?;
         let mut values = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             AdminError::check(result.error_code, result.error_message)?;
             values.extend(result.configs);
         }
@@ -106,7 +106,7 @@ impl Admin {
     /// Changes single values of several resources.
     ///
     /// # Errors
-    /// See [`AdminError`]: the first refusal.
+    /// See [`AdminError`]: the first rejection.
     pub async fn alter_configs(
         &mut self,
         kind: Kind,
@@ -128,8 +128,9 @@ impl Admin {
             let first = |list: &[AlterConfigsResourceResponse]| {
                 list.first().map_or(ErrorCode::None, |r| r.error_code)
             };
-            let answer = self.ask_about(kind, &name, &request, |r| first(&r.responses)).await?;
-            for r in answer.responses {
+            let response =
+                self.call_for_resource(kind, &name, &request, |r| first(&r.responses)).await?;
+            for r in response.responses {
                 AdminError::check(r.error_code, r.error_message)?;
             }
         }
@@ -142,17 +143,21 @@ impl Admin {
     /// See [`AdminError`].
     pub async fn config_resources(&mut self, kind: Kind) -> Result<Vec<String>, AdminError> {
         let request = ListConfigResourcesRequest { resource_types: vec![kind.code()] };
-        let answer = self.ask(&request, |r| r.error_code).await?;
-        AdminError::check(answer.error_code, None)?;
+        let response = self.call(&request, |r| r.error_code).await?;
+        AdminError::check(response.error_code, None)?;
         let of_kind = |r: &ConfigResource| r.resource_type == kind.code();
-        let mut names: Vec<String> =
-            answer.config_resources.into_iter().filter(of_kind).map(|r| r.resource_name).collect();
+        let mut names: Vec<String> = response
+            .config_resources
+            .into_iter()
+            .filter(of_kind)
+            .map(|r| r.resource_name)
+            .collect();
         names.sort_unstable();
         Ok(names)
     }
 
     /// Only a broker itself takes requests about its own configs, so those go to no other.
-    async fn ask_about<R: Request>(
+    async fn call_for_resource<R: Request>(
         &mut self,
         kind: Kind,
         name: &str,
@@ -161,13 +166,13 @@ impl Admin {
     ) -> Result<R::Response, AdminError> {
         let is_own = matches!(kind, Kind::Broker | Kind::BrokerLogger) && !self.controllers;
         let Some(id) = name.parse::<i32>().ok().filter(|_| is_own) else {
-            return self.ask(request, error).await;
+            return self.call(request, error).await;
         };
 
         let brokers = self.describe_cluster(false).await?.brokers;
         let Some(broker) = brokers.iter().find(|broker| broker.broker_id == id) else {
             let message = format!("broker {id} is down or does not exist: start it, and retry");
-            return Err(AdminError::Refused {
+            return Err(AdminError::Rejected {
                 code: ErrorCode::InvalidRequest,
                 message: Some(message),
             });

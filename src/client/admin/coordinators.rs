@@ -1,5 +1,5 @@
 //! One request about many groups to each coordinator. It is not retried and reports no error: the
-//! caller asks for a missing group alone, which waits for a moving coordinator, knows older
+//! caller queries a missing group alone, which waits for a moving coordinator, knows older
 //! versions, and names what is wrong.
 
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ impl Coordinators {
                 key_type: 0,
                 coordinator_keys: ids.to_vec(),
             };
-            let response = admin.ask(&request, |_| ErrorCode::None).await?;
+            let response = admin.call(&request, |_| ErrorCode::None).await?;
             for c in response.coordinators.into_iter().filter(|c| c.error_code == ErrorCode::None) {
                 found.extend(
                     u16::try_from(c.port).ok().map(|port| (c.key, (c.node_id, (c.host, port)))),
@@ -52,7 +52,7 @@ impl Coordinators {
     }
 
     /// The responses to a `request` about the groups of each coordinator.
-    pub async fn ask<R: Request>(
+    pub async fn call<R: Request>(
         &self,
         admin: &mut Admin,
         request: impl Fn(Vec<String>) -> R,
@@ -64,7 +64,7 @@ impl Coordinators {
         let mut responses = Vec::new();
         for (node, ids) in by_node {
             for ids in ids.chunks(GROUPS_MAX) {
-                let Ok(Some(response)) = admin.ask_once(node, &request(ids.to_vec())).await else {
+                let Ok(Some(response)) = admin.call_once(node, &request(ids.to_vec())).await else {
                     break;
                 };
                 responses.push(response);

@@ -121,8 +121,8 @@ mod tests {
             (both, &[(URL, "ldap://h")], "is not a file:, http: or https: URL"),
             (both, &[], "token.endpoint.url must be set"),
         ] {
-            let told = of(options, more).unwrap_err();
-            assert!(told.contains(why) && !told.contains("secret "), "{told}");
+            let error = of(options, more).unwrap_err();
+            assert!(error.contains(why) && !error.contains("secret "), "{error}");
         }
     }
 
@@ -180,8 +180,8 @@ mod tests {
             (&[sasl, plain][..], "sasl.jaas.config is missing"),
             (&[sasl, plain, ("sasl.jaas.config", &half)][..], "needs username and password"),
         ] {
-            let told = of(lines).unwrap_err();
-            assert!(told.contains(why) && !told.contains("secret"), "{told}");
+            let error = of(lines).unwrap_err();
+            assert!(error.contains(why) && !error.contains("secret"), "{error}");
         }
     }
 }

@@ -14,9 +14,9 @@ pub async fn find(
     owners: Option<Vec<DescribeDelegationTokenOwner>>,
 ) -> Result<Vec<DescribedDelegationToken>, AdminError> {
     let request = DescribeDelegationTokenRequest { owners };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, None)?;
-    Ok(answer.tokens)
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, None)?;
+    Ok(response.tokens)
 }
 
 pub fn owner(token: &DescribedDelegationToken) -> String {

@@ -1,15 +1,15 @@
-//! Why a question has no answer, told as Kafka's tools tell it: the exception's name and text where
-//! an answer carries no text of its own (`Errors`).
+//! Why a request failed, worded as in Kafka's tools: the exception's name and text where
+//! a response carries no text of its own (`Errors`).
 
 use crate::{base::ErrorCode, wire::frame::ApiKey};
 
-/// Why a question has no answer.
+/// Why a request failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AdminError {
-    /// No node could be asked in time.
+    /// No node could be reached in time.
     #[error("Timed out waiting for a node assignment. Call: {call}. Last: {last}")]
     NoNode {
-        /// What was asked.
+        /// The requested API.
         call: ApiKey,
         /// What went wrong last.
         last: String,
@@ -17,9 +17,9 @@ pub enum AdminError {
     /// The node does not know the API, or no version of it that this tool does.
     #[error("{}", unsupported(*.0))]
     Unsupported(ApiKey),
-    /// The answer is an error.
+    /// The response is an error.
     #[error("{}", .message.clone().unwrap_or_else(|| text(*.code).to_owned()))]
-    Refused {
+    Rejected {
         /// Its code.
         code: ErrorCode,
         /// The server's text.
@@ -55,8 +55,8 @@ impl AdminError {
         Self::Usage(text.into())
     }
 
-    /// The text with the name of Java's exception in front, as tools print it that wait for an
-    /// answer's future.
+    /// The text with the name of Java's exception in front, as tools print it that wait for a
+    /// response's future.
     pub fn with_class(&self) -> String {
         match self {
             Self::Usage(text) => text.clone(),
@@ -69,7 +69,7 @@ impl AdminError {
         let class = match self {
             Self::NoNode { .. } => "TimeoutException".to_owned(),
             Self::Unsupported(_) => "UnsupportedVersionException".to_owned(),
-            Self::Refused { code, .. } => exception(*code)
+            Self::Rejected { code, .. } => exception(*code)
                 .map_or_else(|| format!("{code:?}Exception"), |(class, _)| class.to_owned()),
             Self::NotLetIn { class, .. } => format!("{class}Exception"),
             Self::Usage(_) => "InvalidRequestException".to_owned(),
@@ -77,19 +77,19 @@ impl AdminError {
         format!("org.apache.kafka.common.errors.{class}")
     }
 
-    /// The code of the answer, if there was one.
+    /// The code of the response, if there was one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Refused { code, .. } => Some(*code),
+            Self::Rejected { code, .. } => Some(*code),
             _ => None,
         }
     }
 
-    /// An error that an answer carries, if it carries one.
+    /// An error that a response carries, if it carries one.
     pub fn check(code: ErrorCode, message: Option<String>) -> Result<(), Self> {
         match code {
             ErrorCode::None => Ok(()),
-            code => Err(Self::Refused { code, message }),
+            code => Err(Self::Rejected { code, message }),
         }
     }
 }

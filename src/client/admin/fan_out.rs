@@ -25,7 +25,7 @@ const FENCE_POLL: Duration = Duration::from_secs(1);
 type Versions = Result<ApiVersionsResponse, AdminError>;
 
 impl Admin {
-    /// A client of only `node`. After [`Admin::turn_to_node`], a retry goes to any node.
+    /// A client of only `node`. After [`Admin::switch_to_node`], a retry goes to any node.
     ///
     /// # Errors
     /// `Usage` if its port is invalid.
@@ -34,19 +34,19 @@ impl Admin {
         Ok(Self { bootstrap, next: None, software: self.software, ..self.manager() })
     }
 
-    /// Calls `ask` for all `brokers` in parallel, with the id and a client of each. A broker that
+    /// Calls `call` for all `brokers` in parallel, with the id and a client of each. A broker that
     /// times out or is fenced meanwhile is a gap.
     ///
     /// # Errors
-    /// Any other error of `ask`, such as a denial.
-    pub async fn ask_brokers<T, F: Future<Output = Result<T, AdminError>>>(
+    /// Any other error of `call`, such as a denial.
+    pub async fn call_brokers<T, F: Future<Output = Result<T, AdminError>>>(
         &self,
         brokers: &[DescribeClusterBroker],
-        ask: impl Fn(i32, Self) -> F,
+        request: impl Fn(i32, Self) -> F,
     ) -> Result<Partial<BTreeMap<i32, T>>, AdminError> {
         let mut calls = Vec::new();
         for broker in brokers {
-            let call = Box::pin(ask(broker.broker_id, self.client_of(broker)?));
+            let call = Box::pin(request(broker.broker_id, self.client_of(broker)?));
             let fencing = Box::pin(await_fencing(self.manager().silent(), broker.broker_id));
             calls.push(async move {
                 tokio::select! {
@@ -79,7 +79,7 @@ impl Admin {
         &self,
         brokers: &[DescribeClusterBroker],
     ) -> Result<Partial<BTreeMap<i32, DescribeLogDirsResponse>>, AdminError> {
-        self.ask_brokers(brokers, |_, client| describe_log_dirs(client)).await
+        self.call_brokers(brokers, |_, client| describe_log_dirs(client)).await
     }
 
     /// The APIs of `nodes`, by id.
@@ -90,7 +90,7 @@ impl Admin {
         &self,
         nodes: &[DescribeClusterBroker],
     ) -> Result<Partial<BTreeMap<i32, Versions>>, AdminError> {
-        self.ask_brokers(nodes, |_, client| ask_versions_once(client)).await
+        self.call_brokers(nodes, |_, client| query_versions_once(client)).await
     }
 }
 
@@ -106,13 +106,13 @@ async fn await_fencing(mut client: Admin, id: i32) {
 
 async fn describe_log_dirs(mut client: Admin) -> Result<DescribeLogDirsResponse, AdminError> {
     let request = DescribeLogDirsRequest { topics: None };
-    let response = client.ask(&request, |_| ErrorCode::None).await?;
+    let response = client.call(&request, |_| ErrorCode::None).await?;
     AdminError::check(response.error_code, None)?;
     Ok(response)
 }
 
 /// No retry: health checks run this in containers that cannot reach their advertised address.
-async fn ask_versions_once(mut client: Admin) -> Result<Versions, AdminError> {
+async fn query_versions_once(mut client: Admin) -> Result<Versions, AdminError> {
     client.properties.api_timeout = Duration::ZERO;
     Ok(client.versions().await)
 }

@@ -1,5 +1,5 @@
-//! Questions about groups, each to the group's coordinator: who is in them, what they committed.
-//! Classic and consumer groups (KIP-848) are one to those who ask (`DescribeConsumerGroupsHandler`).
+//! Requests about groups, each to the group's coordinator: who is in them, what they committed.
+//! Classic and consumer groups (KIP-848) are alike to callers (`DescribeConsumerGroupsHandler`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// What kinds of groups there are, as Java writes them.
-pub const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
+pub(crate) const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
 
 /// A kind of group as Java writes it, whatever the server makes of it.
 pub fn type_name(text: &str) -> &'static str {
@@ -102,7 +102,7 @@ impl Admin {
     ) -> Result<Partial<Vec<ListedGroup>>, AdminError> {
         let request =
             ListGroupsRequest { states_filter: states.to_vec(), types_filter: types.to_vec() };
-        let listed = self.ask_coordinators(&request).await?;
+        let listed = self.call_coordinators(&request).await?;
         Ok(listed.map(|responses| {
             let groups = responses.into_values().flat_map(|response| response.groups);
             let by_name: BTreeMap<_, _> = groups.map(|g| (g.group_id.clone(), g)).collect();
@@ -128,7 +128,7 @@ impl Admin {
     /// One group of consumers.
     ///
     /// # Errors
-    /// See [`AdminError`]; `Refused` if there is no such group.
+    /// See [`AdminError`]; `Rejected` if there is no such group.
     pub async fn describe_group(&mut self, id: &str) -> Result<Group, AdminError> {
         let request = ConsumerGroupDescribeRequest {
             group_ids: vec![id.to_owned()],
@@ -136,10 +136,10 @@ impl Admin {
         };
         let first =
             |g: Option<&ConsumerGroupDescribed>| g.map_or(ErrorCode::None, |g| g.error_code);
-        let answer =
-            self.ask_coordinator(KeyType::Group, id, &request, |r| first(r.groups.first()));
-        let found = match answer.await {
-            Ok(answer) => answer.groups.into_iter().next(),
+        let response =
+            self.call_coordinator(KeyType::Group, id, &request, |r| first(r.groups.first()));
+        let found = match response.await {
+            Ok(response) => response.groups.into_iter().next(),
             Err(AdminError::Unsupported(_)) => None,
             Err(e) => return Err(e),
         };
@@ -166,7 +166,7 @@ impl Admin {
         coordinators: &Coordinators,
     ) -> Result<BTreeMap<String, Group>, AdminError> {
         let request = |group_ids| ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
-        let responses = coordinators.ask(self, request).await.into_iter().flat_map(|r| r.groups);
+        let responses = coordinators.call(self, request).await.into_iter().flat_map(|r| r.groups);
         let (mut found, mut failed) = (BTreeMap::new(), BTreeSet::new());
         for group in responses {
             match group.error_code {
@@ -177,7 +177,7 @@ impl Admin {
         }
         let classic = coordinators.only(|id| !found.contains_key(id) && !failed.contains(id));
         let request = |groups| DescribeGroupsRequest { groups, ..Default::default() };
-        for group in classic.ask(self, request).await.into_iter().flat_map(|r| r.groups) {
+        for group in classic.call(self, request).await.into_iter().flat_map(|r| r.groups) {
             let is_of_consumers = matches!(group.protocol_type.as_str(), "" | "consumer");
             // Kafka before 4.0 calls a group of the other protocol dead.
             if group.error_code == ErrorCode::None && is_of_consumers && group.group_state != "Dead"
@@ -208,7 +208,7 @@ impl Admin {
             groups: ids.into_iter().map(group).collect(),
             ..Default::default()
         };
-        let groups = coordinators.ask(self, request).await.into_iter().flat_map(|r| r.groups);
+        let groups = coordinators.call(self, request).await.into_iter().flat_map(|r| r.groups);
         let groups = groups.filter_map(|g| Some((g.group_id.clone(), committed_in(g).ok()?)));
         let mut found: BTreeMap<_, _> = groups.collect();
         for id in ids {
@@ -225,10 +225,10 @@ impl Admin {
             include_authorized_operations: false,
         };
         let first = |g: Option<&DescribedGroup>| g.map_or(ErrorCode::None, |g| g.error_code);
-        let answer =
-            self.ask_coordinator(KeyType::Group, id, &request, |r| first(r.groups.first()));
-        let missing = AdminError::Refused { code: ErrorCode::GroupIdNotFound, message: None };
-        let found = answer.await?.groups.into_iter().next().ok_or(missing)?;
+        let response =
+            self.call_coordinator(KeyType::Group, id, &request, |r| first(r.groups.first()));
+        let missing = AdminError::Rejected { code: ErrorCode::GroupIdNotFound, message: None };
+        let found = response.await?.groups.into_iter().next().ok_or(missing)?;
         AdminError::check(found.error_code, found.error_message.clone())?;
         if !matches!(found.protocol_type.as_str(), "" | "consumer") {
             return Err(AdminError::usage(format!(
@@ -278,18 +278,18 @@ impl Admin {
             require_stable,
             ..Default::default()
         };
-        let answer = self
-            .ask_coordinator(KeyType::Group, id, &request, |r| {
+        let response = self
+            .call_coordinator(KeyType::Group, id, &request, |r| {
                 r.groups.first().map_or(r.error_code, |g| g.error_code)
             })
             .await?;
-        Ok(answer.groups.into_iter().next().unwrap_or_default())
+        Ok(response.groups.into_iter().next().unwrap_or_default())
     }
 
     /// Commits offsets for a group without members.
     ///
     /// # Errors
-    /// See [`AdminError`]; `Refused` with `UnknownMemberId` if it has members.
+    /// See [`AdminError`]; `Rejected` with `UnknownMemberId` if it has members.
     pub async fn commit(
         &mut self,
         group: &str,
@@ -318,8 +318,8 @@ impl Admin {
             let mut codes = r.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
             codes.find(|code| *code != ErrorCode::None).unwrap_or_default()
         };
-        let answer = self.ask_coordinator(KeyType::Group, group, &request, first).await?;
-        AdminError::check(first(&answer), None)
+        let response = self.call_coordinator(KeyType::Group, group, &request, first).await?;
+        AdminError::check(first(&response), None)
     }
 }
 

@@ -122,7 +122,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn ask_coordinators<R: Listing>(
+    pub async fn call_coordinators<R: Listing>(
         &mut self,
         request: &R,
     ) -> Result<Partial<BTreeMap<i32, R::Response>>, AdminError> {
@@ -139,7 +139,7 @@ impl Admin {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
             let mut gaps = Gaps::new();
-            let listed = Box::pin(self.ask_coordinators_once(request, is_visible)).await?;
+            let listed = Box::pin(self.call_coordinators_once(request, is_visible)).await?;
             let responses = listed.accept(&mut gaps);
 
             let Some(ms) = pauses.next().filter(|_| is_worth_retrying(R::TOPIC, &gaps)) else {
@@ -150,7 +150,7 @@ impl Admin {
         }
     }
 
-    async fn ask_coordinators_once<R: Listing>(
+    async fn call_coordinators_once<R: Listing>(
         &mut self,
         request: &R,
         is_visible: bool,
@@ -162,9 +162,9 @@ impl Admin {
         let leaders = if needs_leaders { self.leaders_of(R::TOPIC).await? } else { None };
 
         let mut gaps = Gaps::new();
-        let sees_topic = leaders.is_some();
-        let ask = |id, client| list_on_broker(client, id, request, sees_topic);
-        let listed = self.ask_brokers(&brokers, ask).await?.accept(&mut gaps);
+        let can_see_topic = leaders.is_some();
+        let send = |id, client| list_on_broker(client, id, request, can_see_topic);
+        let listed = self.call_brokers(&brokers, send).await?.accept(&mut gaps);
 
         let mut responses = BTreeMap::new();
         let mut covered = BTreeSet::new();
@@ -265,7 +265,7 @@ impl Admin {
         let address = self.open.as_ref().map_or_else(|| self.next_node(), |c| c.address.clone());
         let mut client = self.scrub_client(address);
         let request = ScrubRequest { action: action::DESCRIBE, ..ScrubRequest::default() };
-        let response = match client.ask(&request, |_| ErrorCode::None).await {
+        let response = match client.call(&request, |_| ErrorCode::None).await {
             Err(AdminError::Unsupported(_)) => return Ok(Some(0)),
             response => response?,
         };
@@ -280,7 +280,7 @@ impl Admin {
             include_cluster_authorized_operations: true,
             ..Default::default()
         };
-        let response = match self.ask(&request, |r| r.error_code).await {
+        let response = match self.call(&request, |r| r.error_code).await {
             Err(AdminError::Unsupported(_)) => return Ok(i32::MIN),
             response => response?,
         };
@@ -323,10 +323,10 @@ async fn list_on_broker<R: Listing>(
     mut client: Admin,
     id: i32,
     request: &R,
-    sees_topic: bool,
+    can_see_topic: bool,
 ) -> Result<(R::Response, Vec<i32>), AdminError> {
-    let before = if sees_topic { client.leaders_of(R::TOPIC).await? } else { None };
-    let response = client.ask(request, R::error).await?;
+    let before = if can_see_topic { client.leaders_of(R::TOPIC).await? } else { None };
+    let response = client.call(request, R::error).await?;
     AdminError::check(R::error(&response), None)?;
 
     let Some(mut led) = before else { return Ok((response, Vec::new())) };

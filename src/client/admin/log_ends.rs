@@ -68,7 +68,7 @@ async fn list(
     let request = ListOffsetsRequest { replica_id, topics: topics.collect(), ..Default::default() };
 
     let mut offsets = Offsets::new();
-    for topic in broker.ask(&request, |_| ErrorCode::None).await?.topics {
+    for topic in broker.call(&request, |_| ErrorCode::None).await?.topics {
         for p in topic.partitions {
             let offset = (p.error_code == ErrorCode::None).then_some(p.offset).ok_or(p.error_code);
             offsets.insert((topic.name.clone(), p.partition_index), offset);

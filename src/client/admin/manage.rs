@@ -38,7 +38,8 @@ impl Admin {
         Self { software: manage::SOFTWARE, ..self.scrub_client(broker) }
     }
 
-    /// From now on any node but `except` may be asked, so that a long wait outlasts the first one.
+    /// From now on any node but `except` may be queried, so that a long wait outlasts the first
+    /// one.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -60,7 +61,7 @@ impl Admin {
     /// # Errors
     /// See [`AdminError`]; `Unsupported` from Apache Kafka.
     pub async fn manage(&mut self, request: &ManageRequest) -> Result<ManageResponse, AdminError> {
-        let response = self.ask(request, |r| r.error_code).await?;
+        let response = self.call(request, |r| r.error_code).await?;
         AdminError::check(response.error_code, response.error_message.clone())?;
         Ok(response)
     }

@@ -1,10 +1,10 @@
-//! A client for the admin tools: finds a node that answers, agrees on versions, asks, and tries
-//! again where that can help (`KafkaAdminClient`). Every tool asks a few questions and ends, so they
-//! are asked one after the other. Uses `wire` and `net`.
+//! A client for the admin tools: finds a live node, negotiates versions, sends, and retries
+//! where that can help (`KafkaAdminClient`). Every tool sends a few requests and exits, so they
+//! are sent sequentially. Uses `wire` and `net`.
 //!
-//! * [`error`]: why there is no answer.
+//! * [`error`]: why a request failed.
 //! * `properties`: the client's properties file.
-//! * [`partitions`], [`groups`], [`configs`]: questions that several tools ask.
+//! * [`partitions`], [`groups`], [`configs`]: requests that several tools send.
 
 pub mod acls;
 pub mod backup;
@@ -57,7 +57,7 @@ use crate::{
 pub use error::AdminError;
 pub use properties::ClientProperties;
 
-/// A tool that has no answer after this time says what it waits for.
+/// A tool that has no response after this time says what it waits for.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 /// What the tools are known by to the server (KIP-511).
 const SOFTWARE: &str = "vltava";
@@ -74,7 +74,7 @@ pub enum Bootstrap {
 /// Where a node is: host and port.
 pub type Address = (String, u16);
 
-/// Whom a question is for.
+/// The destination of a request.
 #[derive(Debug, Clone, Copy)]
 enum Route<'a> {
     /// Any node, or the active controller where controllers are spoken to.
@@ -112,11 +112,11 @@ pub struct Admin {
     open: Option<Connection>,
     /// Connections to nodes that were turned away from.
     others: Vec<Connection>,
-    /// The node to turn to, where an answer named it.
+    /// The node to switch to, where a response named it.
     next: Option<Address>,
     tried: usize,
     correlation_id: i32,
-    /// Whether somebody watches, who is told what takes long.
+    /// Whether a user is watching, who is notified of long waits.
     is_watched: bool,
     /// Whether the last request was sent again because its response was lost.
     has_repeated: bool,
@@ -125,7 +125,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// A client that has asked nothing yet.
+    /// A client that has sent nothing yet.
     ///
     /// # Errors
     /// One line: an address is none.
@@ -167,7 +167,7 @@ impl Admin {
         }
     }
 
-    /// The same, which tells nobody what it waits for.
+    /// The same, which does not report what it waits for.
     pub fn silent(self) -> Self {
         Self { is_watched: false, ..self }
     }
@@ -188,8 +188,8 @@ impl Admin {
         self.controllers
     }
 
-    /// Turns to another node with the next question.
-    pub fn turn_to(&mut self, host: &str, port: u16) {
+    /// Switches to another node with the next request.
+    pub fn switch_to(&mut self, host: &str, port: u16) {
         let address = (host.to_owned(), port);
         if self.open.as_ref().is_none_or(|c| c.address != address) {
             self.others.extend(self.open.take());
@@ -199,12 +199,13 @@ impl Admin {
         self.next = Some(address);
     }
 
-    /// Asks the node at hand. If `error` finds in the answer that it is not the active controller,
-    /// that one is looked for and asked; a node that cannot be reached gives way to the next.
+    /// Calls the current node. If `error` finds in the response that it is not the active
+    /// controller, that one is found and called; a node that cannot be reached gives way to the
+    /// next.
     ///
     /// # Errors
-    /// See [`AdminError`]. Other errors in the answer are the caller's.
-    pub async fn ask<R: Request>(
+    /// See [`AdminError`]. Other errors in the response are the caller's.
+    pub async fn call<R: Request>(
         &mut self,
         request: &R,
         error: impl Fn(&R::Response) -> ErrorCode,
@@ -212,11 +213,11 @@ impl Admin {
         self.persist(Route::Any, request, error).await
     }
 
-    /// Asks this node and no other.
+    /// Calls this node and no other.
     ///
     /// # Errors
-    /// See [`AdminError`]. Errors in the answer are the caller's.
-    pub async fn ask_node<R: Request>(
+    /// See [`AdminError`]. Errors in the response are the caller's.
+    pub async fn call_node<R: Request>(
         &mut self,
         node: &Address,
         request: &R,
@@ -224,11 +225,12 @@ impl Admin {
         self.persist(Route::Node(node), request, |_| ErrorCode::None).await
     }
 
-    /// Asks the coordinator of `key`, and the next one if `error` finds in the answer that it moved.
+    /// Calls the coordinator of `key`, and the next one if `error` finds in the response that it
+    /// moved.
     ///
     /// # Errors
-    /// See [`AdminError`]. Other errors in the answer are the caller's.
-    pub async fn ask_coordinator<R: Request>(
+    /// See [`AdminError`]. Other errors in the response are the caller's.
+    pub async fn call_coordinator<R: Request>(
         &mut self,
         kind: KeyType,
         key: &str,
@@ -296,10 +298,10 @@ impl Admin {
     ) -> Result<R::Response, Failure> {
         match route {
             Route::Any => {}
-            Route::Node((host, port)) => self.turn_to(host, *port),
+            Route::Node((host, port)) => self.switch_to(host, *port),
             Route::Coordinator(kind, key) => {
                 let (_, (host, port)) = self.find_coordinator(kind, key).await?;
-                self.turn_to(&host, port);
+                self.switch_to(&host, port);
             }
         }
         self.attempt(request).await
@@ -330,11 +332,11 @@ impl Admin {
         }
     }
 
-    /// Asks this node once.
+    /// Calls this node once.
     ///
     /// # Errors
     /// See [`AdminError`]; none if the node cannot be reached, which is `Ok(None)`.
-    async fn ask_once<R: Request>(
+    async fn call_once<R: Request>(
         &mut self,
         node: &Address,
         request: &R,
@@ -363,12 +365,16 @@ impl Admin {
             },
             coordinator_keys: vec![key.to_owned()],
         };
-        let answer = self.attempt(&request).await?;
-        let (code, message, id, host, port) = match answer.coordinators.into_iter().next() {
+        let response = self.attempt(&request).await?;
+        let (code, message, id, host, port) = match response.coordinators.into_iter().next() {
             Some(c) => (c.error_code, c.error_message, c.node_id, c.host, c.port),
-            None => {
-                (answer.error_code, answer.error_message, answer.node_id, answer.host, answer.port)
-            }
+            None => (
+                response.error_code,
+                response.error_message,
+                response.node_id,
+                response.host,
+                response.port,
+            ),
         };
         if code.is_retriable() {
             return Err(Failure::Passing(code.to_string()));
@@ -381,16 +387,16 @@ impl Admin {
         Ok((id, (host, port)))
     }
 
-    /// Asks a controller who the active one is, and turns to it.
+    /// Queries a controller for the active one, and switches to it.
     async fn find_active_controller(&mut self) {
         let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-        let Ok(answer) = self.attempt(&request).await else {
+        let Ok(response) = self.attempt(&request).await else {
             self.open = None;
             return;
         };
-        let active = answer.brokers.iter().find(|b| b.broker_id == answer.controller_id);
+        let active = response.brokers.iter().find(|b| b.broker_id == response.controller_id);
         match active.and_then(|b| Some((b, u16::try_from(b.port).ok()?))) {
-            Some((node, port)) => self.turn_to(&node.host, port),
+            Some((node, port)) => self.switch_to(&node.host, port),
             None => self.open = None,
         }
     }
@@ -414,7 +420,7 @@ impl Admin {
         self.next.as_ref().or_else(listed).cloned().unwrap_or_default()
     }
 
-    /// What the next question waits for.
+    /// What the next request waits for.
     fn awaited(&self, route: Route<'_>) -> String {
         match (route, &self.open, self.next_node()) {
             (Route::Node((host, port)), ..) => format!("{host}:{port}"),
@@ -425,7 +431,7 @@ impl Admin {
         }
     }
 
-    /// Connects to the node that is next, and asks it what it serves.
+    /// Connects to the next node, and queries its API versions.
     async fn connect(&mut self) -> Result<Connection, Failure> {
         let (host, port) = self.next_node();
         if self.next.take().is_none() {
@@ -462,9 +468,9 @@ impl Admin {
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..Default::default()
         };
-        let answer = self.ask(&request, |r| r.error_code).await?;
-        AdminError::check(answer.error_code, None)?;
-        Ok(answer)
+        let response = self.call(&request, |r| r.error_code).await?;
+        AdminError::check(response.error_code, None)?;
+        Ok(response)
     }
 
     /// DescribeCluster, of the kind of node that is spoken to.
@@ -480,29 +486,29 @@ impl Admin {
             include_fenced_brokers,
             ..Default::default()
         };
-        let answer = match self.ask(&request, |r| r.error_code).await {
+        let response = match self.call(&request, |r| r.error_code).await {
             Err(AdminError::Unsupported(_)) if !self.controllers => {
                 self.cluster_by_metadata().await?
             }
-            answer => answer?,
+            response => response?,
         };
-        AdminError::check(answer.error_code, answer.error_message.clone())?;
-        Ok(answer)
+        AdminError::check(response.error_code, response.error_message.clone())?;
+        Ok(response)
     }
 
-    /// Turns to `node`.
+    /// Switches to `node`.
     ///
     /// # Errors
     /// `Usage` if its port is none.
-    pub fn turn_to_node(&mut self, node: &DescribeClusterBroker) -> Result<(), AdminError> {
+    pub fn switch_to_node(&mut self, node: &DescribeClusterBroker) -> Result<(), AdminError> {
         let port = u16::try_from(node.port)
             .map_err(|_| AdminError::Usage(format!("{} is not a valid port", node.port)))?;
-        self.turn_to(&node.host, port);
+        self.switch_to(&node.host, port);
         Ok(())
     }
 }
 
-/// Awaits `attempt`. If `silent_until` comes first, the user is told what is waited for, once.
+/// Awaits `attempt`. If `silent_until` comes first, reports what it waits for, once.
 async fn telling<T>(
     attempt: impl Future<Output = T>,
     silent_until: &mut Option<Instant>,
@@ -521,7 +527,7 @@ async fn telling<T>(
     attempt.await
 }
 
-/// Whether another node has to be asked, or this one a little later.
+/// Whether another node has to be tried, or this one a little later.
 fn is_for_later(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -537,7 +543,7 @@ fn is_for_later(code: ErrorCode) -> bool {
 fn common_version(key: ApiKey, served: &ApiVersionsResponse) -> Option<i16> {
     let theirs = served.api_keys.iter().find(|k| k.api_key == key.code());
     if key == ApiKey::ApiVersions {
-        // The first question is in a version that every node knows.
+        // The first request is in a version that every node knows.
         return Some(theirs.map_or(3, |k| k.max_version.clamp(3, key.max_version())));
     }
     let theirs = theirs?;
@@ -560,21 +566,21 @@ async fn call<R: Request>(
         |e: &dyn std::fmt::Display| Failure::Final(AdminError::Usage(format!("{}: {e}", R::KEY)));
     let frame = frame::encode_request(correlation_id, Some(client_id), request, version);
     let frame = frame.map_err(|e| cannot(&e))?;
-    let answer = connection.peer.call(frame).await.map_err(|e| Failure::of_request(R::KEY, e))?;
+    let reply = connection.peer.call(frame).await.map_err(|e| Failure::of_request(R::KEY, e))?;
     let (_, response) =
-        frame::decode_response::<R::Response>(&answer, version).map_err(|e| cannot(&e))?;
+        frame::decode_response::<R::Response>(&reply, version).map_err(|e| cannot(&e))?;
     Ok(response)
 }
 
-/// Runs a tool's questions to their end.
+/// Runs a tool's requests to their end.
 ///
 /// # Errors
-/// Those of `questions`; or one line if the system refuses a runtime.
-pub fn run<T>(questions: impl Future<Output = Result<T, AdminError>>) -> Result<T, AdminError> {
+/// Those of `queries`; or one line if the system refuses a runtime.
+pub fn run<T>(queries: impl Future<Output = Result<T, AdminError>>) -> Result<T, AdminError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime
         .map_err(|e| AdminError::Usage(format!("failed to start the async runtime: {e}")))?;
-    runtime.block_on(questions)
+    runtime.block_on(queries)
 }
 
 #[cfg(test)]

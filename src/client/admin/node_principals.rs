@@ -1,7 +1,7 @@
 //! The principals that a cluster cannot do without, which `vltava apply` and the web console spare.
 //!
 //! A node whose password or ACLs are gone keeps its open connections, so the damage shows only at its
-//! next restart. Each broker is therefore asked whom it authenticates as, and for its `super.users`.
+//! next restart. Each broker is therefore queried for its principal and its `super.users`.
 //! Two things cannot always be found out:
 //! - The principal of a certificate, a ticket or a token. A node that is no super user needs
 //!   ClusterAction, so whoever has that by an ACL is then spared too.
@@ -44,12 +44,12 @@ const SHARED: [&str; 2] = ["*", "ANONYMOUS"];
 
 /// Why a change is not made.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Objection {
+pub enum LockoutRisk {
     /// It concerns a principal of the nodes, for this reason.
     Spared(String),
     /// It concerns a principal with the nodes' permissions, while a node has not named its own.
     Suspected(String),
-    /// It may, and this is why nobody can tell.
+    /// It may, and this is why that is unknown.
     Unknown(String),
 }
 
@@ -90,7 +90,7 @@ fn governs_cluster_action(resource: &Resource, entry: &Entry) -> bool {
         && [Operation::ClusterAction.code(), Operation::All.code()].contains(&entry.operation)
 }
 
-async fn ask_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Report, AdminError> {
+async fn query_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Report, AdminError> {
     if broker.is_fenced {
         return Err(AdminError::usage("it is down"));
     }
@@ -118,7 +118,7 @@ async fn read_report(
 
     let mut logins = Vec::new();
     if client.serves(ApiKey::VltavaPasswords) {
-        logins = client.ask(&PasswordsRequest::default(), |r| r.error_code).await?.node_logins;
+        logins = client.call(&PasswordsRequest::default(), |r| r.error_code).await?.node_logins;
     }
     // Apache Kafka, or a client without Alter on the cluster.
     if logins.is_empty() {
@@ -130,8 +130,8 @@ async fn read_report(
 }
 
 impl NodePrincipals {
-    /// Asks all brokers. `stated` are the nodes' users as an operator has named them, which settles
-    /// what the cluster cannot tell.
+    /// Queries all brokers. `stated` are the nodes' users as an operator has named them, which
+    /// settles what the cluster cannot report.
     ///
     /// # Errors
     /// See [`AdminError`]. A broker that does not respond is none.
@@ -149,7 +149,7 @@ impl NodePrincipals {
             if !broker.is_fenced {
                 _ = resolver::resolve(&broker.host, 0).await;
             }
-            let report = ask_broker(&admin, broker).await;
+            let report = query_broker(&admin, broker).await;
             reports.insert(broker.broker_id, report.map_err(|e| e.to_string()));
         }
 
@@ -199,15 +199,15 @@ impl NodePrincipals {
     }
 
     /// Why the cluster must not get its first ACL.
-    fn lockout(&self) -> Option<Objection> {
+    fn lockout(&self) -> Option<LockoutRisk> {
         let cause = format!("the first ACL on the cluster ends {ALLOW_EVERYONE} for it");
         let fix = format!("needs an ACL for ClusterAction with it, or a place in {SUPER_USERS}");
         match (self.unprivileged.as_ref()?.first(), &self.unnamed) {
             (Some(user), _) => {
-                Some(Objection::Spared(format!("{cause}, and the nodes' user {user} {fix}")))
+                Some(LockoutRisk::Spared(format!("{cause}, and the nodes' user {user} {fix}")))
             }
             (None, Some(why)) => {
-                Some(Objection::Unknown(format!("{cause}, the nodes' user {fix}, and {why}")))
+                Some(LockoutRisk::Unknown(format!("{cause}, the nodes' user {fix}, and {why}")))
             }
             (None, None) => None,
         }
@@ -215,10 +215,10 @@ impl NodePrincipals {
 
     fn of(reports: &BTreeMap<i32, Result<Report, String>>) -> Self {
         let mut found = Self::default();
-        let answered = || reports.values().flatten();
+        let received = || reports.values().flatten();
         // All nodes meet on the same listeners, so a silent one uses SCRAM if the others do.
-        let may_use_scram = answered().next().is_none()
-            || answered().flat_map(|report| &report.logins).any(|login| login.is_scram);
+        let may_use_scram = received().next().is_none()
+            || received().flat_map(|report| &report.logins).any(|login| login.is_scram);
 
         for (id, report) in reports {
             let report = match report {
@@ -300,23 +300,26 @@ impl NodePrincipals {
         nodes.note_planned(changes);
         let objection = changes.iter().find_map(|change| nodes.objection(change));
         Ok(objection.map(|objection| match objection {
-            Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why) => why,
+            LockoutRisk::Spared(why) | LockoutRisk::Suspected(why) | LockoutRisk::Unknown(why) => {
+                why
+            }
         }))
     }
 
     /// Why `change` must not be made, if that is so.
     #[must_use]
-    pub fn objection(&self, change: &Change) -> Option<Objection> {
+    pub fn objection(&self, change: &Change) -> Option<LockoutRisk> {
         if !Self::could_concern(change) {
             return None;
         }
-        let spared = |user: &str, why: &str| Objection::Spared(format!("{user} is spared: {why}"));
+        let spared =
+            |user: &str, why: &str| LockoutRisk::Spared(format!("{user} is spared: {why}"));
         let named = |user: &str| self.users.get(user).map(|why| spared(user, why));
         let suspected = |user: &str| {
             let why = self.unnamed.as_ref()?;
             let is_actor = self.cluster_actors.iter().any(|actor| actor == user);
             let why = format!("{user} is spared: it has ClusterAction, and {why}");
-            is_actor.then_some(Objection::Suspected(why))
+            is_actor.then_some(LockoutRisk::Suspected(why))
         };
 
         match change {
@@ -327,7 +330,7 @@ impl NodePrincipals {
                 }
                 let hidden = self.hidden_super_users.as_ref().filter(|_| password.is_none());
                 let why = self.unnamed_scram.as_ref().or(hidden)?;
-                Some(Objection::Unknown(format!("{user} may be a user of the nodes: {why}")))
+                Some(LockoutRisk::Unknown(format!("{user} may be a user of the nodes: {why}")))
             }),
             Change::AddAcl(resource, _) if is_cluster(resource) && self.lockout().is_some() => {
                 self.lockout()
@@ -338,8 +341,8 @@ impl NodePrincipals {
                 let needed = || {
                     let why = format!("{user} is spared: nodes may need ClusterAction");
                     match SHARED.contains(&user) {
-                        true => Some(Objection::Spared(why)),
-                        false => self.unnamed.is_some().then_some(Objection::Suspected(why)),
+                        true => Some(LockoutRisk::Spared(why)),
+                        false => self.unnamed.is_some().then_some(LockoutRisk::Suspected(why)),
                     }
                 };
                 let needed = needed().filter(|_| governs_cluster_action(resource, entry));
@@ -367,9 +370,9 @@ mod tests {
     fn verdict(nodes: &NodePrincipals, change: &Change) -> &'static str {
         match nodes.objection(change) {
             None => "free",
-            Some(Objection::Spared(_)) => "spared",
-            Some(Objection::Suspected(_)) => "suspected",
-            Some(Objection::Unknown(_)) => "unknown",
+            Some(LockoutRisk::Spared(_)) => "spared",
+            Some(LockoutRisk::Suspected(_)) => "suspected",
+            Some(LockoutRisk::Unknown(_)) => "unknown",
         }
     }
 

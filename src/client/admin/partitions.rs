@@ -1,4 +1,4 @@
-//! Questions about partitions: who leads them, and what only their leaders can answer.
+//! Requests about partitions: who leads them, and what only their leaders know.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,8 +73,8 @@ pub fn address(broker: &DescribeClusterBroker) -> Result<Address, AdminError> {
     Ok((broker.host.clone(), port))
 }
 
-/// What one leader answered for one partition.
-pub type Answers<A> = BTreeMap<TopicPartition, Result<A, AdminError>>;
+/// The leader's result for each partition.
+pub type PartitionResults<A> = BTreeMap<TopicPartition, Result<A, AdminError>>;
 
 impl Admin {
     /// What DescribeCluster would return, from Kafka before 2.8.
@@ -114,15 +114,15 @@ impl Admin {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let answer = self.ask(&request, |r| r.error_code).await?;
-        AdminError::check(answer.error_code, None)?;
-        Ok(answer)
+        let response = self.call(&request, |r| r.error_code).await?;
+        AdminError::check(response.error_code, None)?;
+        Ok(response)
     }
 
     /// These topics, by name.
     ///
     /// # Errors
-    /// See [`AdminError`]; `Refused` if one is not there.
+    /// See [`AdminError`]; `Rejected` if one is not there.
     pub async fn topics(
         &mut self,
         names: &BTreeSet<&str>,
@@ -137,57 +137,59 @@ impl Admin {
         found.collect()
     }
 
-    /// Asks the leader of each partition, and again where it moved meanwhile. `request` makes the
-    /// question about some of them, `results` reads its answer.
+    /// Calls the leader of each partition, and again where it moved meanwhile. `request` makes the
+    /// request about some of them, `results` reads its response.
     ///
     /// # Errors
-    /// See [`AdminError`]. What one partition is refused is in the answers.
-    pub async fn ask_leaders<R: Request, A>(
+    /// See [`AdminError`]. Per-partition errors are in the results.
+    pub async fn call_leaders<R: Request, A>(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
         request: impl Fn(&BTreeSet<TopicPartition>) -> R,
         results: impl Fn(R::Response) -> Vec<(TopicPartition, ErrorCode, A)>,
-    ) -> Result<Answers<A>, AdminError> {
-        self.ask_leaders_retrying(partitions, None, request, results).await
+    ) -> Result<PartitionResults<A>, AdminError> {
+        self.call_leaders_retrying(partitions, None, request, results).await
     }
 
-    /// As [`Self::ask_leaders`], and again while a partition gets the error `retried`.
-    async fn ask_leaders_retrying<R: Request, A>(
+    /// As [`Self::call_leaders`], and again while a partition gets the error `retried`.
+    async fn call_leaders_retrying<R: Request, A>(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
         retried: Option<ErrorCode>,
         request: impl Fn(&BTreeSet<TopicPartition>) -> R,
         results: impl Fn(R::Response) -> Vec<(TopicPartition, ErrorCode, A)>,
-    ) -> Result<Answers<A>, AdminError> {
+    ) -> Result<PartitionResults<A>, AdminError> {
         let deadline = Instant::now() + self.properties.api_timeout;
         let mut left = partitions.clone();
-        let mut answers = Answers::new();
+        let mut responses = PartitionResults::new();
         while !left.is_empty() {
             let topics: BTreeSet<&str> = left.iter().map(|tp| tp.topic.as_str()).collect();
             let metadata = self.metadata(Some(&topics)).await?;
             for (tp, code) in unknown(&metadata, &left) {
                 left.remove(&tp);
-                answers.insert(tp, Err(AdminError::Refused { code, message: None }));
+                responses.insert(tp, Err(AdminError::Rejected { code, message: None }));
             }
-            for (node, asked) in leaders(&metadata, &left) {
-                let Some(response) = self.ask_once(&node, &request(&asked)).await? else {
+            for (node, requested) in leaders(&metadata, &left) {
+                let Some(response) = self.call_once(&node, &request(&requested)).await? else {
                     continue;
                 };
-                for (tp, code, answer) in results(response) {
+                for (tp, code, reply) in results(response) {
                     if code == ErrorCode::NotLeaderOrFollower || !left.contains(&tp) {
                         continue;
                     }
                     if Some(code) != retried {
                         left.remove(&tp);
                     }
-                    answers.insert(tp, AdminError::check(code, None).map(|()| answer));
+                    responses.insert(tp, AdminError::check(code, None).map(|()| reply));
                 }
             }
             let again = Instant::now() + self.properties.retry_backoff;
             if again >= deadline {
                 let code = ErrorCode::LeaderNotAvailable;
                 for tp in left {
-                    answers.entry(tp).or_insert(Err(AdminError::Refused { code, message: None }));
+                    responses
+                        .entry(tp)
+                        .or_insert(Err(AdminError::Rejected { code, message: None }));
                 }
                 break;
             }
@@ -195,18 +197,18 @@ impl Admin {
                 tokio::time::sleep_until(again).await;
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 
     /// The offsets that ListOffsets finds for these timestamps; -1 where it finds none.
     ///
     /// # Errors
-    /// See [`AdminError`]. What one partition is refused is in the answers.
+    /// See [`AdminError`]. Per-partition errors are in the results.
     pub async fn offsets(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
         timestamp: i64,
-    ) -> Result<Answers<i64>, AdminError> {
+    ) -> Result<PartitionResults<i64>, AdminError> {
         self.offsets_seen(partitions, timestamp, 0).await
     }
 
@@ -217,7 +219,7 @@ impl Admin {
     pub async fn stable_ends(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
-    ) -> Result<Answers<i64>, AdminError> {
+    ) -> Result<PartitionResults<i64>, AdminError> {
         self.offsets_seen(partitions, LATEST, 1).await
     }
 
@@ -226,9 +228,9 @@ impl Admin {
         partitions: &BTreeSet<TopicPartition>,
         timestamp: i64,
         isolation_level: i8,
-    ) -> Result<Answers<i64>, AdminError> {
-        let request = |asked: &BTreeSet<TopicPartition>| {
-            let topics = by_topic(asked.iter().map(|tp| (tp, ())));
+    ) -> Result<PartitionResults<i64>, AdminError> {
+        let request = |requested: &BTreeSet<TopicPartition>| {
+            let topics = by_topic(requested.iter().map(|tp| (tp, ())));
             let partition = |(partition_index, ())| ListOffsetsPartition {
                 partition_index,
                 timestamp,
@@ -247,8 +249,8 @@ impl Admin {
         };
         // Kafka sometimes gives this error at once for a search in tiered storage. Its client retries.
         let retried = Some(ErrorCode::RequestTimedOut);
-        self.ask_leaders_retrying(partitions, retried, request, |answer| {
-            let of = answer.topics.into_iter().flat_map(|t| {
+        self.call_leaders_retrying(partitions, retried, request, |response| {
+            let of = response.topics.into_iter().flat_map(|t| {
                 let name = t.name;
                 t.partitions.into_iter().map(move |p| {
                     (TopicPartition::new(name.clone(), p.partition_index), p.error_code, p.offset)
@@ -260,7 +262,7 @@ impl Admin {
     }
 }
 
-/// The partitions that do not exist, and why they cannot be asked about.
+/// The partitions that do not exist, and why they cannot be queried.
 fn unknown(
     metadata: &MetadataResponse,
     partitions: &BTreeSet<TopicPartition>,
@@ -311,25 +313,25 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 ///
 /// # Errors
 /// What the first partition was refused.
-pub fn found(answers: Answers<i64>) -> Result<Offsets, AdminError> {
-    answers.into_iter().map(|(tp, offset)| Ok((tp, offset?))).collect()
+pub fn found(results: PartitionResults<i64>) -> Result<Offsets, AdminError> {
+    results.into_iter().map(|(tp, offset)| Ok((tp, offset?))).collect()
 }
 
 /// Deletes the records before `starts`, and returns the low watermarks.
 ///
 /// # Errors
-/// See [`AdminError`]. The errors of single partitions are in the answers.
+/// See [`AdminError`]. Per-partition errors are in the results.
 pub async fn delete_records(
     admin: &mut Admin,
     starts: &BTreeMap<TopicPartition, i64>,
-) -> Result<Answers<i64>, AdminError> {
-    let request = |asked: &BTreeSet<TopicPartition>| {
-        let asked = starts.iter().filter(|(tp, _)| asked.contains(tp));
+) -> Result<PartitionResults<i64>, AdminError> {
+    let request = |requested: &BTreeSet<TopicPartition>| {
+        let requested = starts.iter().filter(|(tp, _)| requested.contains(tp));
         let partition = |(partition_index, offset): (i32, &i64)| DeleteRecordsPartition {
             partition_index,
             offset: *offset,
         };
-        let topics = by_topic(asked).into_iter().map(|(name, list)| DeleteRecordsTopic {
+        let topics = by_topic(requested).into_iter().map(|(name, list)| DeleteRecordsTopic {
             name: name.to_owned(),
             partitions: list.into_iter().map(partition).collect(),
         });
@@ -337,8 +339,8 @@ pub async fn delete_records(
     };
     let partitions = starts.keys().cloned().collect();
     admin
-        .ask_leaders(&partitions, request, |answer| {
-            let of = answer.topics.into_iter().flat_map(|t| {
+        .call_leaders(&partitions, request, |response| {
+            let of = response.topics.into_iter().flat_map(|t| {
                 let name = t.name;
                 t.partitions.into_iter().map(move |p| {
                     let tp = TopicPartition::new(name.clone(), p.partition_index);
@@ -444,7 +446,7 @@ mod tests {
         for error in [ErrorCode::RequestTimedOut, ErrorCode::TopicAuthorizationFailed] {
             let last = offset_after(std::iter::repeat(error), 3_000).await;
             assert!(
-                matches!(last, Err(AdminError::Refused { code, .. }) if code == error),
+                matches!(last, Err(AdminError::Rejected { code, .. }) if code == error),
                 "{last:?}"
             );
         }

@@ -58,7 +58,7 @@ impl ClientProperties {
         &self.credentials
     }
 
-    /// With `ms` for each question, as tools have it that take `--timeout`.
+    /// With `ms` for each request, as tools have it that take `--timeout`.
     pub fn within(mut self, ms: u64) -> Self {
         self.api_timeout = Duration::from_millis(ms);
         self

@@ -14,5 +14,5 @@ pub fn explain(admin: &Admin, error: AdminError) -> AdminError {
         "The outcome is unknown: the first attempt got no response, and may have made the change. \
          Check with --describe. Its retry failed: {error}"
     );
-    AdminError::Refused { code, message: Some(message) }
+    AdminError::Rejected { code, message: Some(message) }
 }

@@ -185,8 +185,8 @@ pub fn objects(rules: &Rules) -> Vec<Value> {
     pairs.map(object).collect()
 }
 
-/// Asks for the rules on `resource`, or for all.
-pub fn question(resource: Option<&Resource>) -> DescribeAclsRequest {
+/// Requests the ACLs on `resource`, or all.
+pub(crate) fn describe_request(resource: Option<&Resource>) -> DescribeAclsRequest {
     DescribeAclsRequest {
         resource_type_filter: resource.map_or(ANY, |r| r.kind),
         resource_name_filter: resource.map(|r| r.name.clone()),

@@ -1,6 +1,6 @@
 //! Which replicas of a partition are safe copies: they have every record up to the leader's log end
-//! at the time of asking, and have synced them. A tool that says "safe" or "done" asks here, since
-//! the ISR and the high watermark prove neither.
+//! at the time of the query, and have synced them. A tool that says "safe" or "done" checks here,
+//! since the ISR and the high watermark prove neither.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// The pause before replicas that are behind are asked again.
+/// The pause before replicas that are behind are queried again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The replicas of one partition that are to be checked.
@@ -62,10 +62,10 @@ impl fmt::Display for CopyState {
 /// The replicas of one partition, compared with its leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Copies {
-    /// The leader's, when it was asked.
+    /// The leader's, when it was queried.
     pub log_end: i64,
     pub high_watermark: i64,
-    /// Has every broker that was asked for.
+    /// Has every broker that was requested.
     pub by_broker: BTreeMap<i32, CopyState>,
 }
 
@@ -90,7 +90,7 @@ pub async fn check(
         ..SyncReplica::default()
     };
     let of_leaders =
-        brokers.ask(partitions.iter().map(|p| (p.leader, describe(p))).collect()).await;
+        brokers.call(partitions.iter().map(|p| (p.leader, describe(p))).collect()).await;
 
     let mut all = Vec::with_capacity(partitions.len());
     let mut open = Vec::new();
@@ -112,8 +112,8 @@ pub async fn check(
 
     let deadline = Instant::now() + wait;
     loop {
-        let asked = open.iter().map(|(_, id, replica)| (*id, replica.clone())).collect();
-        let results = brokers.ask(asked).await;
+        let requested = open.iter().map(|(_, id, replica)| (*id, replica.clone())).collect();
+        let results = brokers.call(requested).await;
         let mut behind = Vec::new();
         for ((at, broker, replica), result) in open.into_iter().zip(results) {
             let state = state_of(&replica, result, brokers.older.contains(&broker));
@@ -142,11 +142,15 @@ fn of_leader(leader: i32, result: Result<SyncResult, String>) -> Result<SyncResu
     }
 }
 
-fn state_of(asked: &SyncReplica, result: Result<SyncResult, String>, is_older: bool) -> CopyState {
+fn state_of(
+    requested: &SyncReplica,
+    result: Result<SyncResult, String>,
+    is_older: bool,
+) -> CopyState {
     match result {
         Ok(result) if result.is_safe => CopyState::Safe,
-        Ok(result) if is_older && result.log_end >= asked.log_end => CopyState::Unsynced,
-        Ok(result) => CopyState::Behind(asked.log_end.saturating_sub(result.log_end).max(0)),
+        Ok(result) if is_older && result.log_end >= requested.log_end => CopyState::Unsynced,
+        Ok(result) => CopyState::Behind(requested.log_end.saturating_sub(result.log_end).max(0)),
         Err(why) => CopyState::Unknown(why),
     }
 }
@@ -162,7 +166,7 @@ struct Brokers<'a> {
 
 impl Brokers<'_> {
     /// Sends each replica to its broker, to all brokers in parallel. The results keep the order.
-    async fn ask(&mut self, replicas: Vec<(i32, SyncReplica)>) -> Vec<Result<SyncResult, String>> {
+    async fn call(&mut self, replicas: Vec<(i32, SyncReplica)>) -> Vec<Result<SyncResult, String>> {
         let mut by_broker: BTreeMap<i32, (Vec<usize>, Vec<SyncReplica>)> = BTreeMap::new();
         for (at, (broker, replica)) in replicas.into_iter().enumerate() {
             let (positions, replicas) = by_broker.entry(broker).or_default();
@@ -209,7 +213,7 @@ async fn call(
     let mut results = Vec::with_capacity(replicas.len());
     for chunk in replicas.chunks(REPLICAS_MAX) {
         let request = SyncRequest { replicas: chunk.to_vec() };
-        let response = match client.ask(&request, |_| ErrorCode::None).await {
+        let response = match client.call(&request, |_| ErrorCode::None).await {
             Err(AdminError::Unsupported(_)) => {
                 let results = log_ends::describe(&mut client, &replicas).await.map_err(explain)?;
                 return Ok((client, results));

@@ -20,10 +20,10 @@ pub async fn find(
     let names: Vec<_> = users.iter().map(|name| ScramUserName { name: name.clone() }).collect();
     let request =
         DescribeUserScramCredentialsRequest { users: (!names.is_empty()).then_some(names) };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
     let mut found = Vec::new();
-    for mut user in answer.results {
+    for mut user in response.results {
         if user.error_code != ErrorCode::ResourceNotFound {
             AdminError::check(user.error_code, user.error_message.take())?;
             user.credential_infos.sort_by_key(|info| info.mechanism);

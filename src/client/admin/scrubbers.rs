@@ -76,7 +76,7 @@ impl Brokers {
 }
 
 async fn call(client: &mut Admin, request: &ScrubRequest) -> Result<ScrubResponse, AdminError> {
-    let response = client.ask(request, |_| ErrorCode::None).await?;
+    let response = client.call(request, |_| ErrorCode::None).await?;
     if (request.action, response.error_code) != (action::START, ErrorCode::OperationNotAttempted) {
         AdminError::check(response.error_code, response.error_message.clone())?;
     }

@@ -24,10 +24,10 @@ pub async fn described(admin: &mut Admin, id: &str) -> Result<ShareGroupDescribe
         group_ids: vec![id.to_owned()],
         include_authorized_operations: false,
     };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| {
         r.groups.first().map_or(ErrorCode::None, |g| g.error_code)
     });
-    let group = answer.await?.groups.into_iter().next().unwrap_or_default();
+    let group = response.await?.groups.into_iter().next().unwrap_or_default();
     AdminError::check(group.error_code, group.error_message.clone())?;
     Ok(group)
 }
@@ -42,10 +42,10 @@ pub async fn starts(
 ) -> Result<Vec<(TopicPartition, Start)>, AdminError> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: id.to_owned(), topics: None };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| {
         r.groups.first().map_or(ErrorCode::None, |g| g.error_code)
     });
-    starts_in(answer.await?.groups.into_iter().next().unwrap_or_default())
+    starts_in(response.await?.groups.into_iter().next().unwrap_or_default())
 }
 
 /// What [`described`] returns, for those groups of `coordinators` that have no error.
@@ -54,7 +54,7 @@ pub async fn described_at_once(
     coordinators: &Coordinators,
 ) -> BTreeMap<String, ShareGroupDescribed> {
     let request = |group_ids| ShareGroupDescribeRequest { group_ids, ..Default::default() };
-    let groups = coordinators.ask(admin, request).await.into_iter().flat_map(|r| r.groups);
+    let groups = coordinators.call(admin, request).await.into_iter().flat_map(|r| r.groups);
     groups.filter(|g| g.error_code == ErrorCode::None).map(|g| (g.group_id.clone(), g)).collect()
 }
 
@@ -67,7 +67,7 @@ pub async fn starts_at_once(
     let request = |ids: Vec<String>| DescribeShareGroupOffsetsRequest {
         groups: ids.into_iter().map(group).collect(),
     };
-    let groups = coordinators.ask(admin, request).await.into_iter().flat_map(|r| r.groups);
+    let groups = coordinators.call(admin, request).await.into_iter().flat_map(|r| r.groups);
     groups.filter_map(|g| Some((g.group_id.clone(), starts_in(g).ok()?))).collect()
 }
 
@@ -98,8 +98,8 @@ pub async fn alter(admin: &mut Admin, id: &str, offsets: &Offsets) -> Result<(),
         });
     let request =
         AlterShareGroupOffsetsRequest { group_id: id.to_owned(), topics: topics.collect() };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
-    let mut all = answer.responses.into_iter().flat_map(|t| t.partitions);
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
+    let mut all = response.responses.into_iter().flat_map(|t| t.partitions);
     all.try_for_each(|p| AdminError::check(p.error_code, p.error_message))
 }

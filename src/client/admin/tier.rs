@@ -15,9 +15,9 @@ impl Admin {
     /// Sends `request` to any broker. `self` is from [`Admin::manager`].
     ///
     /// # Errors
-    /// As [`Admin::ask`], and the broker's.
+    /// As [`Admin::call`], and the broker's.
     pub async fn tier(&mut self, request: &TierRequest) -> Result<TierResponse, AdminError> {
-        let response = self.ask(request, |r| r.error_code).await?;
+        let response = self.call(request, |r| r.error_code).await?;
         AdminError::check(response.error_code, response.error_message.clone())?;
         Ok(response)
     }
@@ -41,15 +41,15 @@ impl Admin {
     pub async fn tier_of_all(&mut self, request: &TierRequest) -> Result<Responses, AdminError> {
         let mut fenced = Gaps::new();
         let brokers = self.all_nodes().await?.accept(&mut fenced);
-        let ask = |broker| {
+        let send = |broker| {
             let mut client = self.manager();
             async move {
-                let response = client.ask_node(&address(broker)?, request).await?;
+                let response = client.call_node(&address(broker)?, request).await?;
                 AdminError::check(response.error_code, response.error_message.clone())
                     .map(|()| response)
             }
         };
-        let responses = join_all(brokers.iter().map(ask)).await;
+        let responses = join_all(brokers.iter().map(send)).await;
         let ids = brokers.iter().map(|broker| broker.broker_id);
         Ok(Partial::new(ids.zip(responses).collect(), fenced))
     }

@@ -27,9 +27,9 @@ pub async fn configs(admin: &mut Admin, names: &[String]) -> Result<Configs, Adm
         resources: names.iter().map(resource).collect(),
         ..Default::default()
     };
-    let answer = admin.ask(&request, |_| ErrorCode::None).await?;
+    let response = admin.call(&request, |_| ErrorCode::None).await?;
     let mut out = Configs::new();
-    for result in answer.results {
+    for result in response.results {
         AdminError::check(result.error_code, result.error_message)?;
         out.insert(result.resource_name, result.configs);
     }

@@ -35,7 +35,7 @@ use crate::{
 
 /// How often a member looks for new topics and partitions.
 const METADATA_INTERVAL: Duration = Duration::from_secs(5);
-/// If the coordinator cannot be told in this time, the member's session expires instead.
+/// If the coordinator cannot be notified in this time, the member's session expires instead.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Added to the rebalance timeout, for which the coordinator may hold a JoinGroup.
 const JOIN_MARGIN: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ enum State {
     Consumer(Box<Member>),
 }
 
-/// The responses that the coordinator holds back until the other members are ready.
+/// The responses that the coordinator delays until the other members are ready.
 #[derive(Debug)]
 enum Delayed {
     Join(JoinGroupResponse),
@@ -77,14 +77,18 @@ impl Link {
     }
 
     /// The connection is dropped if the request fails or is cancelled.
-    async fn ask<R: Request>(&mut self, request: &R, max: i16) -> Result<R::Response, ClientError> {
+    async fn call<R: Request>(
+        &mut self,
+        request: &R,
+        max: i16,
+    ) -> Result<R::Response, ClientError> {
         let mut open = self.take().await?;
-        let response = open.ask_up_to(request, max).await?;
+        let response = open.call_up_to(request, max).await?;
         self.open = Some(open);
         Ok(response)
     }
 
-    /// Asks the coordinator, which is known to respond: a silent broker would delay heartbeats.
+    /// Queries the coordinator, which is known to respond: a silent broker would delay heartbeats.
     async fn metadata(
         &mut self,
         topics: Option<Vec<MetadataRequestTopic>>,
@@ -92,7 +96,7 @@ impl Link {
     ) -> Result<MetadataResponse, ClientError> {
         let request =
             MetadataRequest { topics, allow_auto_topic_creation: creates, ..Default::default() };
-        self.ask(&request, i16::MAX).await
+        self.call(&request, i16::MAX).await
     }
 
     async fn partition_counts(
@@ -270,7 +274,7 @@ impl Driver {
         }
         let groups = vec![self.settings.group.clone()];
         let request = DescribeGroupsRequest { groups, ..Default::default() };
-        let groups = self.link.ask(&request, i16::MAX).await?.groups;
+        let groups = self.link.call(&request, i16::MAX).await?.groups;
         if let Some(group) = groups.iter().find(|group| group.error_code.is_retriable()) {
             ClientError::check(group.error_code, None)?;
         }
@@ -328,7 +332,7 @@ impl Driver {
         let State::Classic(classic) = &mut self.state else { return Ok(()) };
         if self.next_heartbeat <= Instant::now() {
             if let Some(request) = classic.heartbeat_request() {
-                classic.on_error(self.link.ask(&request, i16::MAX).await?.error_code)?;
+                classic.on_error(self.link.call(&request, i16::MAX).await?.error_code)?;
             }
             self.next_heartbeat = Instant::now() + self.settings.heartbeat_interval;
         }
@@ -349,12 +353,12 @@ impl Driver {
         };
         if let Some(request) = classic.join_request()? {
             self.delayed.spawn(async move {
-                let response = open.ask(&request).await?;
+                let response = open.call(&request).await?;
                 Ok((open, Delayed::Join(response)))
             });
         } else if let Some(request) = classic.sync_request(counts)? {
             self.delayed.spawn(async move {
-                let response = open.ask(&request).await?;
+                let response = open.call(&request).await?;
                 Ok((open, Delayed::Sync(response)))
             });
         } else {
@@ -389,7 +393,7 @@ impl Driver {
             return Ok(());
         }
         if let Some(request) = member.heartbeat_request() {
-            let response = match self.link.ask(&request, i16::MAX).await {
+            let response = match self.link.call(&request, i16::MAX).await {
                 Err(ClientError::Unsupported(_)) => return Err(consumer_protocol_disabled()),
                 response => response?,
             };
@@ -426,7 +430,7 @@ impl Driver {
             }
             Command::FetchOffsets(partitions, reply) => {
                 let request = offsets::fetch_request(&self.settings.group, &partitions);
-                let response = self.link.ask(&request, BY_NAME_MAX).await;
+                let response = self.link.call(&request, BY_NAME_MAX).await;
                 let found = response.and_then(|response| offsets::fetched(&response));
                 let _ = reply.send(found.inspect_err(|_| self.link.open = None));
             }
@@ -443,7 +447,7 @@ impl Driver {
             }
         };
         let request = offsets::commit_request(&self.settings, member, offsets);
-        let code = offsets::commit_error(&self.link.ask(&request, BY_NAME_MAX).await?);
+        let code = offsets::commit_error(&self.link.call(&request, BY_NAME_MAX).await?);
         let is_outdated = match code {
             ErrorCode::StaleMemberEpoch => true,
             // A cooperative member keeps its partitions, and commits with the next generation.
@@ -464,12 +468,12 @@ impl Driver {
             State::New => {}
             State::Classic(classic) => {
                 if let Some(request) = classic.leave_request() {
-                    self.link.ask(&request, i16::MAX).await?;
+                    self.link.call(&request, i16::MAX).await?;
                 }
             }
             State::Consumer(member) => {
                 if let Some(request) = member.leave_request() {
-                    self.link.ask(&request, i16::MAX).await?;
+                    self.link.call(&request, i16::MAX).await?;
                 }
             }
         }
@@ -480,5 +484,5 @@ impl Driver {
 fn consumer_protocol_disabled() -> ClientError {
     let message = "the cluster does not support the consumer group protocol (KIP-848), which needs \
                    Kafka 4.0 and group.version=1: set group.protocol=classic";
-    ClientError::Refused { code: ErrorCode::UnsupportedVersion, message: Some(message.to_owned()) }
+    ClientError::Rejected { code: ErrorCode::UnsupportedVersion, message: Some(message.to_owned()) }
 }

@@ -95,7 +95,7 @@ impl Coordinator {
     /// One attempt to fetch the committed offsets of those partitions that have one.
     ///
     /// # Errors
-    /// `Network`, `Refused`.
+    /// `Network`, `Rejected`.
     pub(crate) async fn committed(&self, of: Vec<Partition>) -> Result<Offsets, ClientError> {
         let (sender, reply) = oneshot::channel();
         let _ = self.0.send(Command::FetchOffsets(of, sender));

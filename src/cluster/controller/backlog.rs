@@ -1,18 +1,18 @@
 //! Work on many partitions, done a slice at a time: fencing a broker that holds 100,000 replicas
 //! must keep neither other commands nor the quorum waiting. The first slice of a work goes with the
-//! command that asked for it, the rest follows in the rounds after, between which other commands
+//! command that requested it, the rest follows in the rounds after, between which other commands
 //! are decided.
 //!
 //! Known to the active controller alone. The record that makes the work necessary (a broker is
 //! fenced, a directory is lost) is written first, so that the next active controller finds what is
-//! left over ([`Turn::stragglers`]).
+//! left over ([`CommandContext::stragglers`]).
 
 use std::collections::BTreeMap;
 
 use super::{
+    context::CommandContext,
     index::PartitionKey,
     partitions::{Election, Rules, elections::Effect},
-    turn::Turn,
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -63,7 +63,7 @@ impl Backlog {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Does the first slice of a work now; the rest joins the backlog.
     pub(super) fn begin(&mut self, task: Task, mut keys: Vec<PartitionKey>) {
         keys.reverse();
@@ -78,7 +78,7 @@ impl Turn<'_> {
         }
     }
 
-    /// As [`Turn::begin`], in place of what is left of such a work.
+    /// As [`CommandContext::begin`], in place of what is left of such a work.
     pub(super) fn begin_anew(&mut self, task: Task, keys: Vec<PartitionKey>) {
         self.backlog.drop_all(task);
         self.begin(task, keys);

@@ -1,5 +1,5 @@
 //! What the active controller logs of committed metadata: topics, leaders, brokers, configs, features.
-//! Pure. The audit log says who asked for a change.
+//! Pure. The audit log says who requested a change.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What the core is asked and what it answers. The questions and answers themselves are those of
+//! The core's commands and replies. The messages themselves are those of
 //! `proto/controller.proto`.
 
 use crate::base::{ErrorCode, NodeId, PartitionId, Uuid};
@@ -8,7 +8,7 @@ use crate::pb::controller as pb;
 pub use pb::submit_reply::Reply as SubmitBody;
 pub use pb::submit_request::Command as SubmitCommand;
 
-/// A question to the active controller.
+/// A request to the active controller.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
     /// A submitted command.
@@ -34,7 +34,7 @@ pub enum Command {
     },
 }
 
-/// An answer.
+/// A reply.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reply {
     /// To [`Command::Submit`].
@@ -47,14 +47,14 @@ pub enum Reply {
 
 /// A Kafka error and its text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ApiError {
     /// The code.
     pub code: ErrorCode,
     /// What the client reads; `None` where Kafka sends none.
     pub message: Option<String>,
 }
 
-impl Refusal {
+impl ApiError {
     /// A code with a text.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: Some(message.into()) }
@@ -74,23 +74,23 @@ impl Refusal {
 }
 
 /// Splits a result into the two error fields of a protocol buffer.
-pub(super) fn error_fields<T>(result: &Result<T, Refusal>) -> (i32, Option<String>) {
+pub(super) fn error_fields<T>(result: &Result<T, ApiError>) -> (i32, Option<String>) {
     match result {
         Ok(_) => (0, None),
         Err(e) => (e.number(), e.message.clone()),
     }
 }
 
-/// The answer for one partition.
+/// The result for one partition.
 pub(super) fn partition_result(
     partition: PartitionId,
-    result: &Result<(), Refusal>,
+    result: &Result<(), ApiError>,
 ) -> pb::PartitionResult {
     let (error, error_message) = error_fields(result);
     pb::PartitionResult { partition, error, error_message }
 }
 
-/// An answer that may not leave before the draft it was decided in is committed.
+/// A reply that may not leave before the draft it was decided in is committed.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
 pub struct Outcome {
@@ -126,18 +126,18 @@ impl Outcome {
         }
     }
 
-    /// The answer to a submitted command that failed as a whole.
-    pub fn refused(refusal: &Refusal) -> Self {
+    /// The reply to a submitted command that failed as a whole.
+    pub fn refused(rejection: &ApiError) -> Self {
         Self::of(Reply::Submit(pb::SubmitReply {
-            error: refusal.number(),
-            error_message: refusal.message.clone(),
+            error: rejection.number(),
+            error_message: rejection.message.clone(),
             offset: -1,
             leader: None,
             reply: None,
         }))
     }
 
-    /// The answer as it may leave once the draft's records are part of `image`: with the offset
+    /// The reply as it may leave once the draft's records are part of `image`: with the offset
     /// that it rests on and, for a registration, the epoch it led to.
     #[must_use]
     pub fn settle(self, image: &Image) -> Reply {
@@ -160,8 +160,8 @@ impl Outcome {
         reply
     }
 
-    /// The answer if this controller stopped being active before the commit. Whether the records
-    /// were committed is unknown; the sender asks the next active controller.
+    /// The reply if this controller stopped being active before the commit. Whether the records
+    /// were committed is unknown; the sender tries the next active controller.
     #[must_use]
     pub fn lost(self, leader: Option<NodeId>) -> Reply {
         let code = i32::from(ErrorCode::NotController.code());

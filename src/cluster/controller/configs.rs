@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    command::{Outcome, Refusal, SubmitBody, error_fields},
+    command::{ApiError, Outcome, SubmitBody, error_fields},
+    context::CommandContext,
     topics::{names, policies::state},
-    turn::Turn,
 };
 use crate::{
     base::{ErrorCode, NodeId},
@@ -25,15 +25,15 @@ const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 /// The keys that change, by name; `None` takes a key away.
 type Changes = BTreeMap<String, Option<String>>;
 
-fn invalid_config(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidConfig, text)
+fn invalid_config(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidConfig, text)
 }
 
-fn invalid_request(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text)
+fn invalid_request(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
-fn resource_of(r: Option<&pb::ConfigResource>) -> Result<ConfigResource, Refusal> {
+fn resource_of(r: Option<&pb::ConfigResource>) -> Result<ConfigResource, ApiError> {
     let r = r.ok_or_else(|| invalid_request("No resource"))?;
     let kind = ResourceType::from_code(r.resource_type);
     let kind =
@@ -42,7 +42,7 @@ fn resource_of(r: Option<&pb::ConfigResource>) -> Result<ConfigResource, Refusal
 }
 
 /// Keys that occur more than once.
-fn check_duplicates<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), Refusal> {
+fn check_duplicates<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
     let mut seen = BTreeSet::new();
     for name in names {
         if !seen.insert(name) {
@@ -54,7 +54,7 @@ fn check_duplicates<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), Refu
 
 fn check_nulls<'a>(
     entries: impl Iterator<Item = (&'a str, Option<&'a String>)>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let nulls: Vec<&str> = entries.filter(|(_, v)| v.is_none()).map(|(name, _)| name).collect();
     if nulls.is_empty() {
         return Ok(());
@@ -62,14 +62,14 @@ fn check_nulls<'a>(
     Err(invalid_request(format!("Null value not supported for : {}", nulls.join(","))))
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn alter_configs(&mut self, c: &pb::AlterConfigs) -> Outcome {
         let resources = c.resources.iter().map(|r| r.resource.clone()).collect();
-        self.alter_all(resources, c.validate_only, c.from_broker, |turn, i, resource| {
+        self.alter_all(resources, c.validate_only, c.from_broker, |ctx, i, resource| {
             let r = &c.resources[i];
             check_duplicates(r.configs.iter().map(|e| e.name.as_str()))?;
             check_nulls(r.configs.iter().map(|e| (e.name.as_str(), e.value.as_ref())))?;
-            let old = turn.image().configs().keys_of(resource);
+            let old = ctx.image().configs().keys_of(resource);
             // Who does not know of it does not mean to take it away.
             let gone = old.keys().filter(|key| !is_mirror_key(key)).map(|key| (key.clone(), None));
             let given = r.configs.iter().map(|e| (e.name.clone(), e.value.clone()));
@@ -79,13 +79,13 @@ impl Turn<'_> {
 
     pub(super) fn incremental_alter_configs(&mut self, c: &pb::IncrementalAlterConfigs) -> Outcome {
         let resources = c.resources.iter().map(|r| r.resource.clone()).collect();
-        self.alter_all(resources, c.validate_only, c.from_broker, |turn, i, resource| {
+        self.alter_all(resources, c.validate_only, c.from_broker, |ctx, i, resource| {
             let ops = &c.resources[i].ops;
             check_duplicates(ops.iter().map(|o| o.name.as_str()))?;
             let valued = ops.iter().filter(|o| o.operation != 1);
             check_nulls(valued.map(|o| (o.name.as_str(), o.value.as_ref())))?;
-            let old = turn.image().configs().keys_of(resource);
-            ops.iter().map(|op| Ok((op.name.clone(), turn.operate(resource, op, &old)?))).collect()
+            let old = ctx.image().configs().keys_of(resource);
+            ops.iter().map(|op| Ok((op.name.clone(), ctx.operate(resource, op, &old)?))).collect()
         })
     }
 
@@ -95,7 +95,7 @@ impl Turn<'_> {
         resource: &ConfigResource,
         op: &pb::AlterOp,
         old: &Properties,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, ApiError> {
         let key = &op.name;
         let name = match op.operation {
             0 => return Ok(op.value.clone()),
@@ -128,7 +128,7 @@ impl Turn<'_> {
         resources: Vec<Option<pb::ConfigResource>>,
         validate_only: bool,
         from_broker: bool,
-        changes: impl Fn(&Self, usize, &ConfigResource) -> Result<Changes, Refusal>,
+        changes: impl Fn(&Self, usize, &ConfigResource) -> Result<Changes, ApiError>,
     ) -> Outcome {
         let mut results = Vec::with_capacity(resources.len());
         let twice: BTreeSet<(i32, String)> = repeated(&resources);
@@ -158,7 +158,7 @@ impl Turn<'_> {
         resource: &ConfigResource,
         changes: Changes,
         validate_only: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let old = self.image().configs().keys_of(resource);
         let mut new = Properties::clone(&old);
         for (key, value) in &changes {
@@ -175,7 +175,7 @@ impl Turn<'_> {
         self.check_values(&new)?;
         self.check_resource_name(resource)?;
         if resource.kind == ResourceType::ClientMetrics {
-            client_metrics::validate(&new).map_err(|(code, text)| Refusal::new(code, text))?;
+            client_metrics::validate(&new).map_err(|(code, text)| ApiError::new(code, text))?;
         }
         self.settings.schema.validate(resource, &new, &old).map_err(|text| {
             if resource.kind == ResourceType::Broker {
@@ -221,7 +221,7 @@ impl Turn<'_> {
     }
 
     /// The rules on values that hold for every key.
-    pub(super) fn check_values(&self, keys: &Properties) -> Result<(), Refusal> {
+    pub(super) fn check_values(&self, keys: &Properties) -> Result<(), ApiError> {
         keys.values().try_for_each(|value| check_length(value)).map_err(invalid_config)
     }
 
@@ -231,7 +231,7 @@ impl Turn<'_> {
         resource: &ConfigResource,
         key: &str,
         value: Option<&str>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let broker = resource.kind == ResourceType::Broker;
         if key != MIN_ISR || !broker || !self.image().elr_enabled() {
             return Ok(());
@@ -254,7 +254,7 @@ impl Turn<'_> {
         resource: &ConfigResource,
         changes: &Changes,
         from_broker: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(value) = changes.get(CORDONED).filter(|_| resource.kind == ResourceType::Broker)
         else {
             return Ok(());
@@ -280,14 +280,14 @@ impl Turn<'_> {
         )))
     }
 
-    fn check_resource_name(&self, resource: &ConfigResource) -> Result<(), Refusal> {
+    fn check_resource_name(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         let name = &resource.name;
         match resource.kind {
             ResourceType::Topic if name.is_empty() => {
                 Err(invalid_request("Default topic resources are not allowed."))
             }
             ResourceType::Topic => names::check(name)
-                .map_err(|text| Refusal::new(ErrorCode::InvalidTopicException, text)),
+                .map_err(|text| ApiError::new(ErrorCode::InvalidTopicException, text)),
             ResourceType::Broker if name.is_empty() => Ok(()),
             ResourceType::Broker => match name.parse::<i32>() {
                 Err(_) => Err(invalid_request("Unable to parse broker name as a base 10 number.")),
@@ -304,17 +304,17 @@ impl Turn<'_> {
         }
     }
 
-    fn check_exists(&self, resource: &ConfigResource) -> Result<(), Refusal> {
+    fn check_exists(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         let name = &resource.name;
         match resource.kind {
             ResourceType::Topic if self.image().topics().id_of(name).is_none() => {
                 let text = format!("The topic '{name}' does not exist.");
-                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, text))
+                Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, text))
             }
             ResourceType::Broker => match name.parse::<i32>().map(NodeId) {
                 Ok(id) if !self.is_node(id) => {
                     let text = format!("No node with id {id} found.");
-                    Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, text))
+                    Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text))
                 }
                 _ => Ok(()),
             },
@@ -329,7 +329,7 @@ impl Turn<'_> {
             || self.settings.controllers.contains(&id)
     }
 
-    /// Under another minimum, what is eligible must be found out anew; committed together with
+    /// Under another minimum, what is eligible must be recomputed; committed together with
     /// that minimum, lest a leader be elected by the old one.
     fn clear_elr(&self, resource: &ConfigResource) -> Record {
         let topic = match resource.kind {

@@ -1,4 +1,4 @@
-//! The core: the active controller as a machine. It is told when it becomes active and what was
+//! The core: the active controller as a machine. It is notified when it becomes active and what was
 //! committed; in between it takes commands, each of which writes records into a draft. One draft is
 //! in flight at a time, so that every command is decided on what is committed or drafted before it.
 
@@ -10,12 +10,12 @@ use super::{
     backlog::Backlog,
     balance::{Balancer, Policy, Voters},
     brokers::{reports::Reports, sessions::Sessions, witnesses::Witnesses},
-    command::{Command, Outcome, Refusal, Reply, SubmitCommand},
+    command::{ApiError, Command, Outcome, Reply, SubmitCommand},
+    context::CommandContext,
     draft::Draft,
     index::Index,
     partitions::handover::Handovers,
     schema::ConfigSchema,
-    turn::Turn,
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, mutant},
@@ -135,13 +135,13 @@ impl Core {
 
     /// The voters as they are now. To be called before a `Manage` command, and before
     /// [`Core::on_deadline`] while a node is being decommissioned.
-    pub fn set_voters(&mut self, voters: Voters) {
+    pub(crate) fn set_voters(&mut self, voters: Voters) {
         self.voters = voters;
     }
 
     /// The voter that a decommission waits for the quorum to remove.
     #[must_use]
-    pub fn voter_to_remove(&self) -> Option<NodeId> {
+    pub(crate) fn voter_to_remove(&self) -> Option<NodeId> {
         self.active.as_ref()?.balancer.voter_to_remove
     }
 
@@ -176,17 +176,17 @@ impl Core {
         if let Some(id) = self.policy.history_id.filter(|_| History::of(draft.image()).is_none()) {
             draft.push(History { generation: 0, id }.record());
         }
-        if let Some(mut turn) = self.turn(draft, now) {
-            turn.stragglers();
+        if let Some(mut ctx) = self.begin_command(draft, now) {
+            ctx.stragglers();
         }
     }
 
     /// The process of a broker that this controller's quorum member heard from at `heard`, before
     /// it became active: it may have died or frozen together with the controller that led before.
-    pub fn heard_before(&mut self, broker: NodeId, heard: Mono, now: Now) {
+    pub(crate) fn record_earlier_contact(&mut self, broker: NodeId, last_contact: Mono, now: Now) {
         if let Some(active) = &mut self.active {
-            active.sessions.heard_before(broker, heard, now.mono);
-            active.witnesses.heard_before(broker, heard);
+            active.sessions.record_earlier_contact(broker, last_contact, now.mono);
+            active.witnesses.record_earlier_contact(broker, last_contact);
         }
     }
 
@@ -251,11 +251,11 @@ impl Core {
         }
     }
 
-    /// Decides one command. Its records go into `draft`; the answer leaves when they are
+    /// Decides one command. Its records go into `draft`; the reply leaves when they are
     /// committed ([`Outcome::settle`]).
     pub fn handle(&mut self, command: Command, draft: &mut Draft, now: Now) -> Outcome {
-        let Some(mut turn) = self.turn(draft, now) else {
-            let refused = Outcome::refused(&Refusal::bare(ErrorCode::NotController));
+        let Some(mut ctx) = self.begin_command(draft, now) else {
+            let refused = Outcome::refused(&ApiError::bare(ErrorCode::NotController));
             return match command {
                 Command::Submit(_) => refused,
                 Command::Heartbeat(_) => {
@@ -268,14 +268,14 @@ impl Core {
             };
         };
         match command {
-            Command::Submit(c) => turn.submit(c),
-            Command::Heartbeat(r) => turn.heartbeat(&r),
+            Command::Submit(c) => ctx.submit(c),
+            Command::Heartbeat(r) => ctx.heartbeat(&r),
             Command::Disconnected { broker, epoch } => {
-                turn.sessions.disconnected(broker, epoch);
+                ctx.sessions.disconnected(broker, epoch);
                 Outcome::of(Reply::Nothing)
             }
             Command::BrokerGone { broker, epoch } => {
-                turn.broker_gone(broker, epoch);
+                ctx.broker_gone(broker, epoch);
                 Outcome::of(Reply::Nothing)
             }
         }
@@ -341,21 +341,21 @@ impl Core {
             unclean = a.reports.take_due(now.mono) || a.next_unclean <= now.mono;
             tokens = a.next_tokens <= now.mono;
         }
-        let Some(mut turn) = self.turn(draft, now) else { return };
-        turn.go_on();
-        turn.end_one_session();
-        turn.fence_vanished();
-        turn.balance_if_due();
+        let Some(mut ctx) = self.begin_command(draft, now) else { return };
+        ctx.go_on();
+        ctx.end_one_session();
+        ctx.fence_vanished();
+        ctx.balance_if_due();
         if rebalance {
-            turn.elect_preferred();
+            ctx.elect_preferred();
         }
         if unclean {
-            turn.elect_unclean();
+            ctx.elect_unclean();
         }
         if tokens {
-            turn.sweep_tokens();
+            ctx.sweep_tokens();
         }
-        let has_tokens = !turn.image().tokens().is_empty();
+        let has_tokens = !ctx.image().tokens().is_empty();
         let again = |ms: Option<i64>| ms.map_or(Mono::NEVER, |ms| now.mono.after_ms(ms));
         let every = self.settings.rebalance_interval_ms;
         let unclean_every = Some(self.settings.unclean_interval_ms);
@@ -372,12 +372,16 @@ impl Core {
         }
     }
 
-    pub(super) fn turn<'a>(&'a mut self, draft: &'a mut Draft, now: Now) -> Option<Turn<'a>> {
+    pub(super) fn begin_command<'a>(
+        &'a mut self,
+        draft: &'a mut Draft,
+        now: Now,
+    ) -> Option<CommandContext<'a>> {
         let active = self.active.as_mut()?;
         let wall = Mono::default().after_ms(now.wall_ms);
         let mono = if mutant(Mutant::WallClockSessions) { wall } else { now.mono };
         let now = Now { mono, ..now };
-        Some(Turn {
+        Some(CommandContext {
             settings: &self.settings,
             partitions_max: self.partitions_max,
             policy: self.policy,
@@ -403,7 +407,7 @@ impl Core {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn submit(&mut self, command: SubmitCommand) -> Outcome {
         match command {
             SubmitCommand::RegisterBroker(c) => self.register_broker(&c),
@@ -440,8 +444,8 @@ impl Turn<'_> {
             | SubmitCommand::AddVoter(_)
             | SubmitCommand::RemoveVoter(_)
             | SubmitCommand::UpdateVoter(_) => {
-                // The quorum's member answers these before they get here.
-                Outcome::refused(&Refusal::bare(ErrorCode::InvalidRequest))
+                // The quorum's member handles these before they get here.
+                Outcome::refused(&ApiError::bare(ErrorCode::InvalidRequest))
             }
         }
     }

@@ -7,7 +7,7 @@ use crate::base::limits::METADATA_BATCH_BYTES_MAX;
 use crate::base::{ErrorCode, NodeId, Offset};
 use crate::metadata::{Delta, Image, Record, record};
 
-use super::{command::Refusal, topics::policies::Compiled};
+use super::{command::ApiError, topics::policies::Compiled};
 
 /// Groups are joined up to this size. A larger entry would take long to replicate.
 const JOINED_BYTES_MAX: usize = METADATA_BATCH_BYTES_MAX / 2;
@@ -46,7 +46,7 @@ impl Draft {
 
     /// What was written, as a difference.
     #[must_use]
-    pub const fn delta(&self) -> &Delta {
+    pub(crate) const fn delta(&self) -> &Delta {
         &self.delta
     }
 
@@ -103,11 +103,11 @@ impl Draft {
     ///
     /// # Errors
     /// They do not fit into one entry; nothing was written.
-    pub(super) fn push_group(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+    pub(super) fn push_group(&mut self, records: Vec<Record>) -> Result<(), ApiError> {
         let bytes: usize = records.iter().map(record::encoded_len).sum();
         if bytes > METADATA_BATCH_BYTES_MAX {
             let text = "Unable to perform excessively large batch operation.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+            return Err(ApiError::new(ErrorCode::PolicyViolation, text));
         }
         if records.is_empty() {
             return Ok(());
@@ -234,8 +234,8 @@ mod tests {
     fn a_group_that_no_entry_holds_is_refused() {
         let mut draft = Draft::new(&Arc::new(Image::default()));
         let long = "x".repeat(METADATA_BATCH_BYTES_MAX);
-        let refusal = draft.push_group(vec![topic(&long, 1)]).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::PolicyViolation);
+        let error = draft.push_group(vec![topic(&long, 1)]).unwrap_err();
+        assert_eq!(error.code, ErrorCode::PolicyViolation);
         assert!(draft.is_empty());
     }
 }

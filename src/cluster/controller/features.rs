@@ -11,8 +11,8 @@ use crate::metadata::{ConfigResource, Record, ResourceType, VersionRange};
 use crate::pb::controller as pb;
 
 use super::{
-    command::{Outcome, Refusal, SubmitBody},
-    turn::Turn,
+    command::{ApiError, Outcome, SubmitBody},
+    context::CommandContext,
 };
 
 const UPGRADE: i32 = 1;
@@ -22,9 +22,9 @@ const UNSAFE_DOWNGRADE: i32 = 3;
 /// From this metadata version on (3.7-IV0), controllers register and are checked.
 const CONTROLLERS_REGISTER: i16 = 15;
 
-fn wrong(name: &str, level: i32, text: &str) -> Refusal {
+fn wrong(name: &str, level: i32, text: &str) -> ApiError {
     let text = format!("Invalid update version {level} for feature {name}. {text}");
-    Refusal::new(ErrorCode::InvalidUpdateVersion, text)
+    ApiError::new(ErrorCode::InvalidUpdateVersion, text)
 }
 
 /// Whether a feature of Kafka is wanted at a level that this build does not live up to.
@@ -61,10 +61,10 @@ fn reason_not_supported(who: &str, range: VersionRange, level: i16) -> Option<St
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// All or none, as in Kafka, but for features of Kafka that this build does not serve: those are
-    /// refused by name, where the asker can be told so, and the rest is decided without them.
-    /// `kafka-features upgrade --release-version` asks for all features of a release at once.
+    /// rejected by name, where the response allows it, and the rest is decided without them.
+    /// `kafka-features upgrade --release-version` requests all features of a release at once.
     pub(super) fn update_features(&mut self, c: &pb::UpdateFeatures) -> Outcome {
         let (mut unserved, mut served): (Vec<_>, Vec<_>) =
             c.updates.iter().partition(|u| c.each && is_unserved(u));
@@ -108,7 +108,7 @@ impl Turn<'_> {
         &self,
         updates: &[&pb::FeatureUpdate],
         why_static: Option<&str>,
-    ) -> Result<Vec<Record>, Refusal> {
+    ) -> Result<Vec<Record>, ApiError> {
         let mut wanted: BTreeMap<&str, (i32, i32)> = BTreeMap::new();
         for u in updates {
             wanted.insert(&u.name, (u.level, u.upgrade_type));
@@ -135,7 +135,7 @@ impl Turn<'_> {
         wanted: i32,
         kind: i32,
         levels: &BTreeMap<&str, i32>,
-    ) -> Result<Option<Record>, Refusal> {
+    ) -> Result<Option<Record>, ApiError> {
         let no = |text: &str| Err(wrong(name, wanted, text));
         if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&kind) {
             return no("The controller does not support the given upgrade type.");
@@ -180,14 +180,14 @@ impl Turn<'_> {
         Ok(Some(record))
     }
 
-    fn check_metadata_version(current: i16, level: i16, kind: i32) -> Result<(), Refusal> {
+    fn check_metadata_version(current: i16, level: i16, kind: i32) -> Result<(), ApiError> {
         let code = ErrorCode::InvalidUpdateVersion;
         if features::metadata_version(level).is_none() {
             let text = format!(
                 "Invalid metadata.version {level}. Valid versions are from \
                  {METADATA_VERSION_MIN} to {METADATA_VERSION_MAX}."
             );
-            return Err(Refusal::new(code, text));
+            return Err(ApiError::new(code, text));
         }
         let loses = METADATA_VERSIONS
             .iter()
@@ -203,7 +203,7 @@ impl Turn<'_> {
         };
         let text =
             format!("Unsupported metadata.version downgrade from {current} to {level}. {why}");
-        Err(Refusal::new(code, text))
+        Err(ApiError::new(code, text))
     }
 
     /// Writes records of this `level` of `vltava.records.version`, all or none: only once every
@@ -213,7 +213,7 @@ impl Turn<'_> {
         level: i16,
         what: &str,
         mut records: Vec<Record>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if !records.is_empty() && self.image().features().level(RECORDS_VERSION) < level {
             if let Some(who) = self.who_does_not_support(RECORDS_VERSION, level) {
                 let who = who.trim_end_matches('.');
@@ -221,7 +221,7 @@ impl Turn<'_> {
                     "{what} need a newer version of Vltava on all nodes. {who}. Upgrade it, or \
                      unregister it if it is gone."
                 );
-                return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+                return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
             }
             records.insert(0, Record::FeatureLevel { name: RECORDS_VERSION.into(), level });
         }

@@ -59,7 +59,7 @@ impl Index {
         self.brokers.retain(|_, b| !b.replicas.is_empty() || b.leads > 0);
     }
 
-    /// `moved` tells whether the replicas differ from those before.
+    /// `moved` is true if the replicas differ from those before.
     fn add(&mut self, key: PartitionKey, state: &PartitionRegistration, moved: bool) {
         if moved {
             for r in &state.replicas {

@@ -21,6 +21,7 @@ mod brokers;
 mod changes;
 pub mod command;
 mod configs;
+mod context;
 mod core;
 mod draft;
 mod drivers;
@@ -32,21 +33,20 @@ mod retries;
 mod schema;
 mod security;
 mod topics;
-mod turn;
 
-pub use balance::{Policy, VoterState, Voters};
-pub use command::{Command, Outcome, Refusal, Reply};
+pub use balance::Policy;
+pub use command::{ApiError, Command, Outcome, Reply};
 pub use core::{Core, Settings, TopicDefaults};
 pub use draft::Draft;
 pub use drivers::lifecycle_driver::Granted;
 pub use drivers::{
-    carrier_driver::{Carrier, ClientRequest},
     client_driver::{ClientError, ControllerClient},
     core_driver::{ControllerDriver, ControllerHandle},
     lifecycle_driver::{BrokerLifecycle, BrokerSettings, BrokerState},
     registration_driver::{ControllerRegistration, ControllerSettings},
     release_driver::await_older_controller,
     service_driver,
+    transport_driver::{ClientRequest, ControllerTransport},
 };
 pub use partitions::handover::{copies_left, required_copies};
 pub use retries::Attempt;

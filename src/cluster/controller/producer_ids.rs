@@ -9,15 +9,15 @@ use crate::metadata::{
 use crate::pb::controller as pb;
 
 use super::{
-    command::{Outcome, Refusal, SubmitBody},
-    turn::Turn,
+    command::{ApiError, Outcome, SubmitBody},
+    context::CommandContext,
 };
 
 /// Where ids continue once they are exhausted. No cluster uses up 2^63 ids: a forged mirror origin made
 /// the counter skip this range.
 const RESTART_AT: i64 = 1 << 61;
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn allocate_producer_ids(&mut self, c: &pb::AllocateProducerIds) -> Outcome {
         let body = match self.try_allocate(c) {
             Ok(first) => pb::AllocateProducerIdsReply { error: 0, first, count: PRODUCER_ID_BLOCK },
@@ -26,7 +26,7 @@ impl Turn<'_> {
         Outcome::submit(0, None, SubmitBody::AllocateProducerIds(body))
     }
 
-    fn try_allocate(&mut self, c: &pb::AllocateProducerIds) -> Result<i64, Refusal> {
+    fn try_allocate(&mut self, c: &pb::AllocateProducerIds) -> Result<i64, ApiError> {
         let broker = NodeId(c.broker_id);
         self.broker_at(broker, c.broker_epoch)?;
         let first = self.image().next_producer_id();
@@ -37,7 +37,7 @@ impl Turn<'_> {
         Ok(first)
     }
 
-    fn restart_producer_ids(&mut self, broker: NodeId, epoch: i64) -> Result<i64, Refusal> {
+    fn restart_producer_ids(&mut self, broker: NodeId, epoch: i64) -> Result<i64, ApiError> {
         let level = RECORDS_VERSION_PRODUCER_ID_RESTART;
         let mut records = Vec::new();
         if self.image().features().level(RECORDS_VERSION) < level {
@@ -45,7 +45,7 @@ impl Turn<'_> {
             if let Some(who) = self.who_does_not_support(RECORDS_VERSION, level) {
                 let text =
                     format!("Producer ids are exhausted until all nodes are upgraded: {who}");
-                return Err(Refusal::new(ErrorCode::UnknownServerError, text));
+                return Err(ApiError::new(ErrorCode::UnknownServerError, text));
             }
             records.push(Record::FeatureLevel { name: RECORDS_VERSION.into(), level });
         }

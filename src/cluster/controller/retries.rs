@@ -13,16 +13,16 @@
 //!   returned only once the change is in effect (`ControllerHandle::change_voters`).
 //!
 //! Rejected: a cache in the controller's memory, which a failover loses; and recognizing a retry by
-//! its effect, which needs a rule per command and cannot tell it from a second request.
+//! its effect, which needs a rule per command and cannot distinguish it from a second request.
 
 use prost::Message as _;
 
 use super::{
-    command::{Outcome, Refusal, Reply, SubmitBody, SubmitCommand},
+    command::{ApiError, Outcome, Reply, SubmitBody, SubmitCommand},
+    context::CommandContext,
     core::Core,
     draft::Draft,
     partitions::handover::{AWAITS_HANDOVER, AWAITS_READ_BACK},
-    turn::Turn,
 };
 use crate::{
     base::{ErrorCode, Now, Uuid},
@@ -51,29 +51,29 @@ impl Core {
         draft: &mut Draft,
         now: Now,
     ) -> Outcome {
-        let Some(mut turn) = self.turn(draft, now) else {
-            return Outcome::refused(&Refusal::bare(ErrorCode::NotController));
+        let Some(mut ctx) = self.begin_command(draft, now) else {
+            return Outcome::refused(&ApiError::bare(ErrorCode::NotController));
         };
         if is_repeatable(&command) {
-            return turn.submit(command);
+            return ctx.submit(command);
         }
         if attempt.partial.is_none()
-            && let Some(reply) = turn.stored_reply(attempt.request_id, &command)
+            && let Some(reply) = ctx.stored_reply(attempt.request_id, &command)
         {
             return Outcome::of(Reply::Submit(reply));
         }
 
-        let first_record = turn.draft.records().len();
+        let first_record = ctx.draft.records().len();
         let changes_voters =
             matches!(command, SubmitCommand::AddVoter(_) | SubmitCommand::RemoveVoter(_));
         let outcome = if changes_voters {
             Outcome::submit(0, None, SubmitBody::ChangeVoters(pb::ChangeVotersReply {}))
         } else {
-            turn.submit(command)
+            ctx.submit(command)
         };
         let Some(reply) = outcome.submit_reply() else { return outcome };
 
-        let has_records = turn.draft.records().len() > first_record;
+        let has_records = ctx.draft.records().len() > first_record;
         let stored = match attempt.partial {
             None if has_records || changes_voters || results(reply).any(waits) => encode(reply),
             Some(mut partial) if has_records => {
@@ -84,8 +84,8 @@ impl Core {
         };
         if stored.len() <= REPLY_BYTES_MAX {
             let receipt = Receipt { request_id: attempt.request_id, reply: stored.into() };
-            turn.draft.push(Record::Receipt(receipt));
-            turn.draft.join_from(first_record);
+            ctx.draft.push(Record::Receipt(receipt));
+            ctx.draft.join_from(first_record);
         }
         outcome
     }
@@ -120,7 +120,7 @@ fn encode(reply: &pb::SubmitReply) -> Vec<u8> {
     pb::SubmitReply { error_message, reply: Some(body), ..*reply }.encode_to_vec()
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Reads the draft's image, since the first attempt may be in the same round.
     fn stored_reply(&self, request_id: Uuid, command: &SubmitCommand) -> Option<pb::SubmitReply> {
         let stored = self.image().stored_reply(request_id)?;

@@ -1,9 +1,9 @@
-//! What the core asks of the configuration table. `config` knows the answers; the core knows only
-//! these questions, so that its tests bring their own table.
+//! What the core needs from the configuration table. `config` implements it; the core knows only
+//! these queries, so that its tests bring their own table.
 
 use crate::metadata::{ConfigResource, ResourceType, configs::Properties};
 
-/// One line of a topic's effective configuration, as CreateTopics answers it.
+/// One line of a topic's effective configuration, as CreateTopics returns it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EffectiveConfig {
     /// The topic key.

@@ -33,7 +33,7 @@ impl Quorum {
         }
     }
 
-    /// After a restart nothing tells which entries of the log had been committed, and so acted on,
+    /// After a restart nothing shows which entries of the log had been committed, and so acted on,
     /// before: all of them count as committed until they are applied, or until an entry of a later
     /// epoch is, behind which none can be missing.
     pub(super) fn local_high_watermark(&self) -> i64 {

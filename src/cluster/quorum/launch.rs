@@ -31,7 +31,7 @@ pub(super) async fn launch(
         .map_err(|e| QuorumError::Raft(e.to_string()))?;
     // The voters that an incomplete log names may be outdated: it must not elect itself.
     if !incomplete && let Err(e) = begin(&raft, settings).await {
-        // It stops in any case; the error that is told is the first.
+        // It stops in any case; the error that is returned is the first.
         let _ = raft.shutdown().await;
         return Err(e);
     }

@@ -32,9 +32,9 @@ pub(crate) struct Lineage {
     conflict: Arc<Mutex<Option<(String, Instant)>>>,
 }
 
-/// The history in the metadata `folder`; `None` if the file is missing or corrupt.
-pub(crate) fn read(fs: &dyn Fs, folder: &Path) -> io::Result<Option<History>> {
-    let bytes = match if_present(fs.read(&folder.join(FILE_NAME), FILE_BYTES_MAX)) {
+/// The history in the metadata `partition_dir`; `None` if the file is missing or corrupt.
+pub(crate) fn read(fs: &dyn Fs, partition_dir: &Path) -> io::Result<Option<History>> {
+    let bytes = match if_present(fs.read(&partition_dir.join(FILE_NAME), FILE_BYTES_MAX)) {
         Err(e) if e.kind() == io::ErrorKind::FileTooLarge => None,
         read => read?,
     };
@@ -43,8 +43,8 @@ pub(crate) fn read(fs: &dyn Fs, folder: &Path) -> io::Result<Option<History>> {
     Ok(history.filter(|history| encode(*history) == text))
 }
 
-pub(crate) fn write(fs: &dyn Fs, folder: &Path, history: History) -> io::Result<()> {
-    fs.write_atomic(&folder.join(FILE_NAME), encode(history).as_bytes())
+pub(crate) fn write(fs: &dyn Fs, partition_dir: &Path, history: History) -> io::Result<()> {
+    fs.write_atomic(&partition_dir.join(FILE_NAME), encode(history).as_bytes())
 }
 
 fn encode(history: History) -> String {
@@ -89,13 +89,19 @@ impl Lineage {
             .map(|(why, _)| why.clone())
     }
 
-    /// Keeps the file in `folder` up to date. It says `stored` now. Never ends.
-    pub(crate) async fn keep(self, fs: Arc<dyn Fs>, folder: PathBuf, mut stored: Option<History>) {
+    /// Keeps the file in `partition_dir` up to date. It says `stored` now. Never ends.
+    pub(crate) async fn keep(
+        self,
+        fs: Arc<dyn Fs>,
+        partition_dir: PathBuf,
+        mut stored: Option<History>,
+    ) {
         let mut own = self.own.subscribe();
         while let Ok(Some(history)) = own.wait_for(|h| *h != stored).await.map(|h| *h) {
             stored = Some(history);
-            let (fs, folder) = (Arc::clone(&fs), folder.clone());
-            let written = tokio::task::spawn_blocking(move || write(&*fs, &folder, history)).await;
+            let (fs, partition_dir) = (Arc::clone(&fs), partition_dir.clone());
+            let written =
+                tokio::task::spawn_blocking(move || write(&*fs, &partition_dir, history)).await;
             if let Ok(Err(e)) = written {
                 tracing::warn!("Failed to store the identity of the metadata history: {e}");
             }

@@ -32,7 +32,7 @@ use crate::{
     metadata::{Delta, Image, Loader, Record, Update, record::decode_batch},
 };
 
-/// The Raft member as this room uses it.
+/// The Raft member as this module uses it.
 pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 
 /// A tail of the log shorter than this is never worth a checkpoint, in bytes.
@@ -47,7 +47,7 @@ pub(crate) struct Growth {
     bytes: AtomicU64,
     limit: AtomicU64,
     limit_max: u64,
-    /// Told when the limit is passed.
+    /// Notified when the limit is passed.
     pub(crate) due: Notify,
     /// Waits for a checkpoint that is written even if nothing was applied since the last.
     forced: Mutex<Option<oneshot::Sender<LogId>>>,

@@ -29,6 +29,12 @@ use super::{
     launch::launch,
     lineage,
     machine::{Beginning, Growth, Machine, Raft},
+    maintenance::{
+        self,
+        failure_detector::{FailureDetector, Granted, LeaderContact},
+        followers::Followers,
+        handover::{Handover, Successor},
+    },
     observe::{
         service::{Feed, ObserverService},
         source::{MetadataSource, Publisher, Subscription},
@@ -48,21 +54,15 @@ use super::{
     storage::{
         checkpoint::CheckpointDir,
         disk::Disk,
-        image_keeper::{Beside, ImageKeeper},
-        log_store::{Loan, LogStore, WriterThread},
+        image_keeper::{ImageKeeper, OtherStorage},
+        log_store::{LogStore, StoreLease, WriterThread},
     },
     types::{self, Applied, LeaderId, Proposal},
-    upkeep::{
-        self,
-        attend::{Granted, LeaderHeard, LeaderWatch},
-        followers::Followers,
-        handover::{Handover, Successor},
-    },
     voters::{
         VoterChanges,
         enrol::Enrolment,
         recall::{self, Recall},
-        standing::Standings,
+        status::SharedStatus,
     },
 };
 use crate::{
@@ -73,8 +73,8 @@ use crate::{
     pb::quorum::{observers_server::ObserversServer, raft_server::RaftServer},
 };
 
-/// Who led waits so long for its successor's log, which tells what became of a proposal.
-const SUCCESSOR_HEARD: Duration = Duration::from_millis(500);
+/// Who led waits so long for its successor's log, which shows what became of a proposal.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A stop waits so long for Raft's own tasks. Only a request to a silent peer takes that long.
 const LOAN_RETURNED: Duration = Duration::from_secs(2);
@@ -93,8 +93,8 @@ pub struct Quorum {
     caller: Caller,
     pub(super) changes: Arc<VoterChanges>,
     granted: Arc<Granted>,
-    heard: Arc<LeaderHeard>,
-    standings: Arc<Standings>,
+    contact: Arc<LeaderContact>,
+    voter_status: Arc<SharedStatus>,
     pub(super) leadership: watch::Receiver<Leadership>,
     /// The last entry of the log when this member began.
     pub(super) began: Position,
@@ -119,12 +119,12 @@ impl std::fmt::Debug for RaftHandle {
 struct Running {
     tasks: JoinSet<()>,
     writer: WriterThread,
-    loan: Loan,
+    store_lease: StoreLease,
 }
 
 impl Quorum {
-    /// Opens the log in `dir` and starts the member. It answers peers once [`Quorum::routes`] are
-    /// served. The only voter is elected before this returns or shortly after.
+    /// Opens the log in `dir` and starts the member. It responds to peers once [`Quorum::routes`]
+    /// are served. The only voter is elected before this returns or shortly after.
     ///
     /// `partitions` counts those in the log directories of this node. With any, it does not help to
     /// start a new cluster.
@@ -149,7 +149,7 @@ impl Quorum {
         let fs = Arc::clone(dir.fs());
         let found = tokio::task::spawn_blocking(move || {
             let found = Disk::open(dir, policy, opening, id, &voters)?;
-            let (fs, path) = (found.disk.dir.fs(), found.disk.folder.clone());
+            let (fs, path) = (found.disk.dir.fs(), found.disk.partition_dir.clone());
             let history = lineage::read(&**fs, &path);
             Ok((found, history.map_err(|source| QuorumError::Storage { path, source })?))
         });
@@ -159,7 +159,7 @@ impl Quorum {
         let fatal = |e: &dyn std::fmt::Display| QuorumError::Raft(e.to_string());
         let (log, writer) =
             LogStore::start(found.disk, policy.own_thread).map_err(|e| fatal(&e))?;
-        let (lent, loan) = log.lend();
+        let (lent, store_lease) = log.lend();
         let beginning = Beginning {
             checkpoint: found.checkpoint,
             header: found.header,
@@ -183,7 +183,7 @@ impl Quorum {
         let suspect = Arc::clone(&log.disk().suspect);
         let network = Network {
             suspect,
-            truce: Arc::clone(&log.truce),
+            election_backoff: Arc::clone(&log.election_backoff),
             caller: caller.clone(),
             timeouts,
             peers: Arc::clone(&peers),
@@ -195,8 +195,8 @@ impl Quorum {
                 return Err(e);
             }
         };
-        let standings = match recall::first_standing(&raft, &log, &settings).await {
-            Ok(standing) => Arc::new(Standings::new(standing)),
+        let voter_status = match recall::initial_status(&raft, &log, &settings).await {
+            Ok(status) => Arc::new(SharedStatus::new(status)),
             Err(e) => {
                 writer.stop().await;
                 return Err(fatal(&e));
@@ -212,7 +212,7 @@ impl Quorum {
             listener_name: settings.listener_name.clone(),
             one: Arc::new(AsyncMutex::new(())),
         });
-        let heard = Arc::new(LeaderHeard::new(Arc::clone(&clock)));
+        let contact = Arc::new(LeaderContact::new(Arc::clone(&clock)));
         let (scrubs, requests) = mpsc::unbounded_channel();
         let scrubber = Scrubber {
             raft: raft.clone(),
@@ -234,8 +234,8 @@ impl Quorum {
             caller,
             changes,
             granted: Arc::default(),
-            heard,
-            standings,
+            contact,
+            voter_status,
             leadership,
             began,
             commit_point: Arc::default(),
@@ -245,12 +245,12 @@ impl Quorum {
         };
         let (place, store) = (found.place, found.store);
         let raft = quorum.raft.0.clone();
-        let beside = Beside::Log(raft, quorum.log.clone());
-        let keeper = ImageKeeper { beside, place, store, subscription };
+        let other_storage = OtherStorage::Log(raft, quorum.log.clone());
+        let keeper = ImageKeeper { other_storage, place, store, subscription };
         let mut tasks = quorum.tasks(leader_tx, growth, keeper);
         tasks.spawn(scrubber.run(requests));
-        tasks.spawn(lineage.keep(fs, quorum.log.disk().folder.clone(), history));
-        let running = Some(Running { tasks, writer, loan });
+        tasks.spawn(lineage.keep(fs, quorum.log.disk().partition_dir.clone(), history));
+        let running = Some(Running { tasks, writer, store_lease });
         *quorum.running.lock().unwrap_or_else(PoisonError::into_inner) = running;
         Ok(quorum)
     }
@@ -267,15 +267,18 @@ impl Quorum {
         let mut tasks = JoinSet::new();
         let position = self.publisher.position();
         let peers = Arc::clone(&self.changes.peers);
-        tasks.spawn(upkeep::Herald::new(raft(), position, options::lease(s), peers, leader).run());
+        tasks.spawn(
+            maintenance::LeaderWatcher::new(raft(), position, options::lease(s), peers, leader)
+                .run(),
+        );
         tasks.spawn(keeper.run());
-        tasks.spawn(upkeep::keep_checkpoints(raft(), growth, s.log.checkpoint_interval));
+        tasks.spawn(maintenance::keep_checkpoints(raft(), growth, s.log.checkpoint_interval));
         let (changes, raft) = (self.changes.as_ref().clone(), raft());
         let (peer_check, publisher) = (self.peer_check.clone(), Arc::clone(&self.publisher));
         let recorded = async move {
-            upkeep::record_voters(&changes, &peer_check, &publisher).await;
+            maintenance::record_voters(&changes, &peer_check, &publisher).await;
             raft.runtime_config().tick(true);
-            upkeep::look_after_members(changes).await;
+            maintenance::look_after_members(changes).await;
         };
         let among_others = self.among_others();
         if s.voters.len() > 1 || self.changes.is_dynamic() {
@@ -302,24 +305,24 @@ impl Quorum {
         let (followers, clock) = (Arc::clone(&self.followers), Arc::clone(&self.clock));
         let peers = || Arc::clone(&self.changes.peers);
         let changes = self.changes.as_ref().clone();
-        let watch = LeaderWatch {
+        let watch = FailureDetector {
             raft: raft(),
             node_id: s.node_id,
             caller: self.caller.clone(),
             timeouts: s.timeouts,
             peers: peers(),
             granted: Arc::clone(&self.granted),
-            standings: Arc::clone(&self.standings),
-            heard: Arc::clone(&self.heard),
+            voter_status: Arc::clone(&self.voter_status),
+            contact: Arc::clone(&self.contact),
             publisher: Arc::clone(&self.publisher),
-            truce: Arc::clone(&self.log.truce),
+            election_backoff: Arc::clone(&self.log.election_backoff),
         };
         let recall = Recall {
             raft: raft(),
             log: self.log.clone(),
-            standings: Arc::clone(&self.standings),
+            voter_status: Arc::clone(&self.voter_status),
             changes: Arc::clone(&self.changes),
-            heard: Arc::clone(&self.heard),
+            contact: Arc::clone(&self.contact),
             own: own.clone(),
             bootstrap: s.dynamic.as_ref().map_or_else(Vec::new, |d| d.bootstrap.clone()),
             caller: self.caller.clone(),
@@ -327,8 +330,13 @@ impl Quorum {
             partitions: self.partitions,
         };
         let mut tasks: Vec<BoxFuture<'static, ()>> = vec![
-            Box::pin(upkeep::watch_followers(raft(), followers, self.peer_check.clone(), clock)),
-            Box::pin(upkeep::name_the_silent(changes, peers(), self.leadership.clone())),
+            Box::pin(maintenance::watch_followers(
+                raft(),
+                followers,
+                self.peer_check.clone(),
+                clock,
+            )),
+            Box::pin(maintenance::name_the_silent(changes, peers(), self.leadership.clone())),
             Box::pin(watch.run()),
             Box::pin(recall.run()),
         ];
@@ -356,8 +364,8 @@ impl Quorum {
             checkpoints: Arc::clone(&self.checkpoints),
             changes: Arc::clone(&self.changes),
             granted: Arc::clone(&self.granted),
-            heard: Arc::clone(&self.heard),
-            standings: Arc::clone(&self.standings),
+            contact: Arc::clone(&self.contact),
+            voter_status: Arc::clone(&self.voter_status),
             log: self.log.clone(),
             commit_point: Arc::clone(&self.commit_point),
             publisher: Arc::clone(&self.publisher),
@@ -382,11 +390,11 @@ impl Quorum {
 
     /// Checks that callers of other services of this node's controller listener are of its cluster.
     #[must_use]
-    pub fn peer_check(&self) -> &PeerCheck {
+    pub(crate) fn peer_check(&self) -> &PeerCheck {
         &self.peer_check
     }
 
-    /// Makes `key` a voter once it has caught up (AddRaftVoter). To be asked of the leader.
+    /// Makes `key` a voter once it has caught up (AddRaftVoter). Call it on the leader.
     ///
     /// # Errors
     /// See [`VoterChangeError`].
@@ -399,7 +407,7 @@ impl Quorum {
         self.changes.add(key, endpoints, timeout).await
     }
 
-    /// Makes `key` no voter (RemoveRaftVoter). To be asked of the leader, which may be the one to
+    /// Makes `key` no voter (RemoveRaftVoter). Call it on the leader, which may be the one to
     /// be removed: it leads until the change is committed, and then hands over.
     ///
     /// # Errors
@@ -417,7 +425,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Records where the voter `key` listens (UpdateRaftVoter). To be asked of the leader.
+    /// Records where the voter `key` listens (UpdateRaftVoter). Call it on the leader.
     ///
     /// # Errors
     /// See [`VoterChangeError`].
@@ -435,7 +443,7 @@ impl Quorum {
     ///
     /// # Errors
     /// `Invalid`: who has to be running for that.
-    pub fn may_record_voters(&self) -> Result<(), VoterChangeError> {
+    pub(crate) fn may_record_voters(&self) -> Result<(), VoterChangeError> {
         self.changes.may_record(&self.peer_check)
     }
 
@@ -470,7 +478,7 @@ impl Quorum {
         }
         let proposed = self.clock.now();
         let proposal = Proposal { epoch, timestamp_ms: proposed.wall_ms, records };
-        let (responder, answer) = ProgressResponder::complete_only();
+        let (responder, reply) = ProgressResponder::complete_only();
         let leader = LeaderId::new(epoch, self.settings.node_id).to_committed();
         // A member that is being stopped has not failed.
         let fatal = |e: &dyn std::fmt::Display| match runs() {
@@ -479,17 +487,17 @@ impl Quorum {
         };
         let write = self.raft.0.write(proposal).with_leader(leader).responder(responder);
         write.await.map_err(|e| fatal(&e))?;
-        let answer = tokio::select! {
+        let reply = tokio::select! {
             biased;
-            answer = answer => answer,
-            // Its successor's log tells what became of it; without a majority nobody can.
+            reply = reply => reply,
+            // Its successor's log shows what became of it; without a majority nobody knows.
             () = async {
                 // An error says that this member has ended.
                 let _ = leadership.wait_for(|l| !l.is_self || l.epoch != epoch).await;
-                tokio::time::sleep(SUCCESSOR_HEARD).await;
+                tokio::time::sleep(SUCCESSOR_TIMEOUT).await;
             } => return Err(ProposeError::Superseded),
         };
-        match answer.map_err(|_| fatal(&"its task has exited"))? {
+        match reply.map_err(|_| fatal(&"its task has exited"))? {
             Ok(done) if done.data == Applied::Yes => {
                 statistics::count_commit(self.clock.now().mono.since(proposed.mono));
                 Ok(types::position(Some(&done.log_id)))
@@ -505,8 +513,8 @@ impl Quorum {
     /// The other member that this one last took the log from as its leader, and when: its
     /// predecessor, if it leads now.
     #[must_use]
-    pub fn leader_heard(&self) -> Option<(NodeId, Mono)> {
-        self.heard.last()
+    pub fn leader_contact(&self) -> Option<(NodeId, Mono)> {
+        self.contact.last()
     }
 
     pub(crate) fn majority_age(&self) -> Duration {
@@ -546,7 +554,7 @@ impl Quorum {
         running.tasks.shutdown().await;
         running.writer.stop().await;
         // After that the caller may open the directory again.
-        _ = tokio::time::timeout(LOAN_RETURNED, running.loan.returned()).await;
+        _ = tokio::time::timeout(LOAN_RETURNED, running.store_lease.returned()).await;
         self.publisher.close();
     }
 }
@@ -578,7 +586,7 @@ impl MetadataSource for Quorum {
             let applied = types::log_id_at(*self.publisher.position().borrow());
             self.commit_point.note(led.epoch, applied, true);
         }
-        let known = self.standings.stands().then(|| self.commit_point.get()).flatten();
+        let known = self.voter_status.stands().then(|| self.commit_point.get()).flatten();
         known.map_or(i64::MAX, |end| end.max(self.local_high_watermark()))
     }
 

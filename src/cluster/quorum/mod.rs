@@ -1,6 +1,6 @@
 //! The metadata quorum: a Raft member over `__cluster_metadata-0` that orders metadata records,
 //! applies them to the image and hands every change, in commit order, to who subscribed; and the
-//! observer, for nodes that only follow. Every openraft type stays inside this room. Uses `base`,
+//! observer, for nodes that only follow. Every openraft type stays inside this module. Uses `base`,
 //! `record`, `log`, `metadata`.
 //!
 //! ```text
@@ -31,6 +31,7 @@ mod integrity;
 mod launch;
 mod lineage;
 mod machine;
+mod maintenance;
 mod member;
 mod observe;
 mod options;
@@ -39,25 +40,25 @@ mod settings;
 mod statistics;
 mod storage;
 mod types;
-mod upkeep;
 mod voters;
 
-pub use entry::{EntryError, voters_named};
+pub use entry::voters_named;
 pub use integrity::copy::{CopyFoundBy, accept_copy};
 pub use integrity::{MetadataFinding, small_files::set_aside_corrupt_bootstrap, verify_at_rest};
+pub(crate) use maintenance::handover::Successor;
 pub use member::Quorum;
 pub use observe::{
     observer::Observer,
     relay::{Relay, UNRELATED, continues},
     source::{MetadataSource, Subscription},
 };
-pub(crate) use rpc::network::said;
+pub(crate) use rpc::network::status_text;
+pub(crate) use rpc::peer_check::PeerCheck;
 pub use rpc::{
     dial::{Connection, Dial, TcpDial, TlsDial},
     listener::{ControllerListener, KafkaConnections, serve},
     login::{Gate, LoginDial},
     network::Caller,
-    peer_check::PeerCheck,
     probe::probe,
 };
 pub use settings::{
@@ -65,13 +66,12 @@ pub use settings::{
     ObserverSettings, ProposeError, QuorumDescription, QuorumError, QuorumSettings, QuorumTimeouts,
     ReplicaDescription, Voter, VoterChangeError, VoterKey,
 };
-pub use statistics::{Election, STATISTICS, Statistics};
+pub use statistics::{Election, STATISTICS};
 pub use storage::{
-    at_rest::{AtRest, Salvage, begin_with, read_at_rest, salvage},
+    at_rest::{AtRest, begin_with, read_at_rest, salvage},
     origin::has_metadata,
     sync_times::slow_sync_time,
 };
-pub(crate) use upkeep::handover::Successor;
 
 /// A channel to a controller that connects at its first use; `None` if its address is none.
 pub(crate) fn channel_to(

@@ -50,9 +50,9 @@ pub(crate) fn raft_config(settings: &QuorumSettings) -> Result<openraft::Config,
         // Nothing is to be timed where nobody else votes, ever.
         enable_tick: settings.voters.len() > 1 || settings.dynamic.is_some(),
         // A leader that restarts may have lost entries that were not yet durable here but reached
-        // others: it must be elected anew, in another epoch.
+        // others: it must be re-elected, in another epoch.
         enable_leader_restore: Some(false),
-        // A member stands for election once it knows that it has what it promised: see `standing`.
+        // A member stands for election once it knows that it has what it promised: see `status`.
         enable_elect: false,
         // A follower whose disk was replaced or restored is sent the log again. It knows itself that
         // it must not vote before it has that.

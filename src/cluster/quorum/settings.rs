@@ -26,7 +26,8 @@ pub struct Voter {
     pub port: u16,
 }
 
-/// What tells one voter from another (`ReplicaKey`): a node whose disk was replaced is another.
+/// What distinguishes one voter from another (`ReplicaKey`): a node whose disk was replaced is
+/// another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct VoterKey {
     /// The controller's node id.
@@ -59,7 +60,7 @@ impl Voter {
         authority(&self.host, self.port)
     }
 
-    /// What tells it from others.
+    /// What distinguishes it from others.
     #[must_use]
     pub fn key(&self) -> VoterKey {
         VoterKey { id: self.id, directory_id: self.directory_id }
@@ -89,7 +90,7 @@ pub struct QuorumTimeouts {
     pub election: Duration,
     /// `controller.quorum.fetch.timeout.ms`: longest silence of the leader before an election.
     pub fetch: Duration,
-    /// `controller.quorum.request.timeout.ms`: a peer's answer is waited for so long.
+    /// `controller.quorum.request.timeout.ms`: a peer's response is waited for so long.
     pub request: Duration,
     /// `controller.quorum.retry.backoff.ms`: pause before a peer is tried again.
     pub retry_backoff: Duration,
@@ -225,7 +226,7 @@ pub struct ObserverSettings {
     pub directory_id: Uuid,
     /// The voters of `controller.quorum.voters`; none if they are learned.
     pub voters: Vec<Voter>,
-    /// `controller.quorum.bootstrap.servers`: asked while no voter is known.
+    /// `controller.quorum.bootstrap.servers`: queried while no voter is known.
     pub bootstrap: Vec<Address>,
     /// The log directory that holds metadata, where the image is kept for the next start; `None`
     /// keeps it in memory only.
@@ -322,7 +323,7 @@ pub enum ProposeError {
 /// Why the voters were not changed (KIP-853), by the error code that says so.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VoterChangeError {
-    /// NOT_LEADER_OR_FOLLOWER: ask the leader.
+    /// NOT_LEADER_OR_FOLLOWER: retry on the leader.
     #[error("this node is not the metadata quorum leader")]
     NotLeader {
         /// The leader, if known.

@@ -1,5 +1,5 @@
 //! The types that Raft is instantiated with, and their translation to and from the wire. Nothing
-//! of openraft leaves this room. Uses `base`, `pb`.
+//! of openraft leaves this module. Uses `base`, `pb`.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ use crate::{
     pb::quorum as pb,
 };
 
-/// What the leader asks to be appended: the records, and the epoch in which they were decided.
+/// What the leader proposes to append: the records, and the epoch in which they were decided.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Proposal {
     /// The epoch whose leader decided.

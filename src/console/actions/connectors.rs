@@ -214,7 +214,7 @@ async fn run(call: &mut Call<'_>, change: Change) -> Result<Outcome, AdminError>
     let workers = call.node.connect_cluster(call.input.get("cluster").trim())?;
     let path = ConnectorPath::of(name)?;
 
-    let (before, worker) = workers.status(&path).await.map_err(|e| AdminError::Refused {
+    let (before, worker) = workers.status(&path).await.map_err(|e| AdminError::Rejected {
         code: e.code().unwrap_or(ErrorCode::InvalidRequest),
         message: Some(format!("Nothing was changed. {e}")),
     })?;
@@ -238,7 +238,7 @@ async fn run(call: &mut Call<'_>, change: Change) -> Result<Outcome, AdminError>
             Ok(Outcome::Done(format!("{accepted}, and {state}."), connector_link(cluster, name)))
         }
         Progress::Pending => Err(unavailable(format!("{accepted}, but so far {state}."))),
-        Progress::Failed => Err(AdminError::Refused {
+        Progress::Failed => Err(AdminError::Rejected {
             code: ErrorCode::UnknownServerError,
             message: Some(format!(
                 "{accepted}, but {state}. Fix the cause in the trace, and restart the failed tasks."

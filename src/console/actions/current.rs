@@ -27,7 +27,7 @@ impl Page {
         form: &str,
         input: &Query,
     ) -> Option<Markup> {
-        let topic = input.given("topic").filter(|topic| viewer.sees_topic(topic))?;
+        let topic = input.given("topic").filter(|topic| viewer.can_see_topic(topic))?;
         let lookup = async {
             match form {
                 "configure-topic" => self.current_configs(viewer, topic).await.map(Some),

@@ -115,7 +115,7 @@ async fn delete_share_group(call: &mut Call<'_>) -> Result<Outcome, AdminError> 
 async fn delete_group(call: &mut Call<'_>, has_existed: bool) -> Result<Outcome, AdminError> {
     let group = call.input.get("group");
     let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
-    let response = call.admin.ask_coordinator(KeyType::Group, group, &request, |response| {
+    let response = call.admin.call_coordinator(KeyType::Group, group, &request, |response| {
         response.results.first().map_or(ErrorCode::None, |result| result.error_code)
     });
     let result = response.await?.results.pop();
@@ -151,7 +151,7 @@ async fn delete_offsets(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         request.topics.push(OffsetDeleteRequestTopic { name: name.to_owned(), partitions });
     }
     let response =
-        call.admin.ask_coordinator(KeyType::Group, group, &request, |r| r.error_code).await?;
+        call.admin.call_coordinator(KeyType::Group, group, &request, |r| r.error_code).await?;
     check(group, response.error_code)?;
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         check(group, partition.error_code)?;

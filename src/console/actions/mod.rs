@@ -40,7 +40,7 @@ pub(crate) use self::{once::Tickets, seen::TOPIC_ID};
 use crate::admin::units;
 pub(crate) use crate::admin::units::abbreviate;
 use crate::{
-    Answer, PAGE_TIMEOUT, Page, Viewer,
+    PAGE_TIMEOUT, Page, PageResponse, Viewer,
     admin::{Admin, AdminError},
     base::{ErrorCode, Principal},
     cluster::unavailable,
@@ -84,7 +84,7 @@ pub struct Attempt {
 #[derive(Debug)]
 pub enum Reply {
     /// The form again, with a preview or an error.
-    Form(Answer),
+    Form(PageResponse),
     /// It was carried out, and this address has the result.
     Result(String),
 }
@@ -117,14 +117,15 @@ enum Outcome {
 
 /// One submitted form.
 struct Call<'a> {
-    /// With the broker's own permissions: only for what a refusal depends on, decoding and Connect.
+    /// With the broker's own permissions: only for what a rejection depends on, decoding and
+    /// Connect.
     node: &'a Page,
     /// The cluster as the user.
     page: Page,
     admin: Admin,
     viewer: &'a Viewer,
     input: &'a Query,
-    /// `None` asks for a preview.
+    /// `None` requests a preview.
     plan: Option<&'a str>,
     /// Present with `plan`.
     runner: Option<&'a Runner>,

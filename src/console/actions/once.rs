@@ -113,7 +113,7 @@ pub(super) enum Claim {
     First(Runner),
     /// The same user has sent the same values before.
     Repeated(Pending),
-    /// It was used for other values, or nobody can tell any more whether it was used.
+    /// It was used for other values, or it is no longer known whether it was used.
     Expired,
 }
 

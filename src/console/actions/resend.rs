@@ -180,7 +180,7 @@ async fn read_record(
     }
 
     // The form reports a topic that is hidden or missing.
-    if viewer.sees_topic(&copy.topic)
+    if viewer.can_see_topic(&copy.topic)
         && let Ok(target) = Box::pin(cluster.topic(&copy.topic)).await
     {
         copy.fit(target.partitions.len());

@@ -89,7 +89,7 @@ pub(super) fn registry_error(error: vltava_registry::Error) -> AdminError {
         500.. => ErrorCode::RequestTimedOut,
         _ => ErrorCode::InvalidRequest,
     };
-    AdminError::Refused { code, message: Some(error.message) }
+    AdminError::Rejected { code, message: Some(error.message) }
 }
 
 impl Page {

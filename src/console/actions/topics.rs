@@ -270,10 +270,10 @@ async fn empty(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         .iter()
         .map(|(partition, end)| (TopicPartition::new(name, *partition), (*end).max(0)))
         .collect();
-    let answers = delete_records(&mut call.admin, &ends).await?;
-    let (emptied, all) = (answers.values().flatten().count(), ends.len());
+    let responses = delete_records(&mut call.admin, &ends).await?;
+    let (emptied, all) = (responses.values().flatten().count(), ends.len());
     *call.partial = (emptied > 0).then(|| format!("Emptied {emptied} of {all} partitions."));
-    if let Some(e) = answers.into_values().find_map(Result::err) {
+    if let Some(e) = responses.into_values().find_map(Result::err) {
         let code = e.code().unwrap_or(ErrorCode::RequestTimedOut);
         let hint = if code == ErrorCode::PolicyViolation {
             format!(": {}", call.admin.deletion_rule(name).await)

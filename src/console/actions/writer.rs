@@ -137,9 +137,9 @@ impl Writer {
             outcome = Err(ClientError::TimedOut("A record was not acknowledged.".to_owned()));
         }
 
-        outcome.map_err(|e| AdminError::Refused {
+        outcome.map_err(|e| AdminError::Rejected {
             code: match e {
-                ClientError::Refused { code, .. } if !code.is_retriable() => code,
+                ClientError::Rejected { code, .. } if !code.is_retriable() => code,
                 _ => ErrorCode::RequestTimedOut,
             },
             message: Some(e.to_string()),
@@ -149,7 +149,7 @@ impl Writer {
 
 /// `error` with a sentence about what was done before it.
 pub(super) fn with_progress(error: &AdminError, progress: &str) -> AdminError {
-    AdminError::Refused {
+    AdminError::Rejected {
         code: error.code().unwrap_or(ErrorCode::InvalidRequest),
         message: Some(format!("{}. {progress}", error.to_string().trim_end_matches('.'))),
     }

@@ -125,7 +125,7 @@ impl Worker {
 
         let why = self.explain(&failure);
         Err(match failure {
-            Failure::Refused(status, _) if !status.is_server_error() => {
+            Failure::Rejected(status, _) if !status.is_server_error() => {
                 AdminError::Usage(format!("Nothing was changed: {why}."))
             }
             _ => unavailable(format!("The request failed: {why}.")),
@@ -134,7 +134,7 @@ impl Worker {
 
     fn explain(&self, failure: &Failure) -> String {
         let fix = match failure {
-            Failure::Refused(status, _) => match status.as_u16() {
+            Failure::Rejected(status, _) => match status.as_u16() {
                 300..=399 => format!("redirects are not followed: correct {CONNECT}urls"),
                 401 | 403 => format!("check {CONNECT}basic.auth.user.info or bearer.auth.token"),
                 404 => format!("wait until the worker has started, or correct {CONNECT}urls"),
@@ -150,7 +150,7 @@ impl Worker {
 
 /// A proxy, or a worker that is starting, responds with 404 too.
 fn is_unknown_connector(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused(status, body) if status.as_u16() == 404
+    matches!(failure, Failure::Rejected(status, body) if status.as_u16() == 404
         && memchr::memmem::find(body, b"No status found for connector").is_some())
 }
 
@@ -184,8 +184,8 @@ impl Workers {
         let first = self.preferred.load(Relaxed);
         let count = u32::try_from(self.all.len()).unwrap_or(u32::MAX);
         let mut attempts = FuturesUnordered::new();
-        for (turn, index) in (0..count).zip((first..self.all.len()).chain(0..first)) {
-            let delay = FAILOVER_WITHIN * turn / count;
+        for (attempt, index) in (0..count).zip((first..self.all.len()).chain(0..first)) {
+            let delay = FAILOVER_WITHIN * attempt / count;
             attempts.push(async move { (index, self.all[index].get::<T>(path, delay).await) });
         }
 
@@ -213,7 +213,7 @@ impl Workers {
 
         let message =
             format!("Failed to query Connect cluster {}: {}.", self.cluster, causes.join("; "));
-        Err(AdminError::Refused { code: ErrorCode::NetworkException, message: Some(message) })
+        Err(AdminError::Rejected { code: ErrorCode::NetworkException, message: Some(message) })
     }
 
     pub(super) async fn list(&self) -> Result<BTreeMap<String, Listed>, AdminError> {

@@ -15,7 +15,7 @@ use crate::{
 const FINDINGS_NEED: &str =
     "Describe and DescribeConfigs on the cluster and all topics for the findings";
 const PROBLEMS_MAX: usize = 10;
-/// Of one problem, of the notes, and of the checks that could not tell.
+/// Of one problem, of the notes, and of the inconclusive checks.
 const LINES_MAX: usize = 5;
 
 pub(crate) struct Health {
@@ -41,7 +41,7 @@ impl Health {
 
         viewer.is_unrestricted()
             || reads_configs(ResourceKind::Cluster, CLUSTER)
-                && topics.all(|t| viewer.sees_topic(t) && reads_configs(ResourceKind::Topic, t))
+                && topics.all(|t| viewer.can_see_topic(t) && reads_configs(ResourceKind::Topic, t))
     }
 
     /// `is_calm`: the page itself, which is newer than the checks, has found nothing wrong.

@@ -8,7 +8,7 @@ use super::lane::{Entry, Lane, Outcome};
 use crate::{
     admin::{
         AdminError,
-        partitions::{Answers, EARLIEST_LOCAL, TopicPartition},
+        partitions::{EARLIEST_LOCAL, PartitionResults, TopicPartition},
     },
     cluster::{Cluster, Leaders},
     worker,
@@ -16,7 +16,7 @@ use crate::{
 
 /// How much one request reads at most; a batch that is larger comes whole.
 pub(super) const BYTES_MAX: usize = 1 << 20;
-/// For records that a quota or tiered storage holds back.
+/// For records that a quota or tiered storage delays.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The leader that the page knows. Its failure becomes a warning, and is not retried.
@@ -26,14 +26,14 @@ struct Leader<'a> {
 }
 
 impl Route for Leader<'_> {
-    async fn fetch(&mut self, query: &Query) -> Result<Answers<Reply>, AdminError> {
-        let response = self.cluster.ask(self.id, &query.request(&query.partitions())).await?;
+    async fn fetch(&mut self, query: &Query) -> Result<PartitionResults<Reply>, AdminError> {
+        let response = self.cluster.call(self.id, &query.request(&query.partitions())).await?;
         AdminError::check(response.error_code, None)?;
         let check = |(tp, code, reply)| (tp, AdminError::check(code, None).map(|()| reply));
         Ok(query.replies(response).into_iter().map(check).collect())
     }
 
-    async fn local_starts(&mut self, query: &Query) -> Result<Answers<i64>, AdminError> {
+    async fn local_starts(&mut self, query: &Query) -> Result<PartitionResults<i64>, AdminError> {
         let led: Leaders =
             query.positions.iter().map(|(tp, at)| (tp.clone(), (self.id, at.topic_id))).collect();
         let starts = Box::pin(self.cluster.offsets(&led, EARLIEST_LOCAL)).await;

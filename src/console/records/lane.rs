@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// What one batch may become when it is decompressed.
-const INFLATED_BYTES_MAX: usize = 32 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 pub(super) const FIRST_WINDOW: i64 = 64;
 /// A backward window grows to this share of a response. One that exceeds it wastes that fetch.
 const WINDOW_PERCENT: usize = 80;
@@ -165,17 +165,17 @@ impl Lane {
         for ((header, batch), outcome) in todo {
             let room = queued_max.saturating_sub(self.queue.len()).max(1);
             let entries = self.split(header, fetched.bytes.slice_ref(batch), outcome, room, &done);
-            let (entries, inflated) = entries.unwrap_or_else(|why| {
+            let (entries, decompressed) = entries.unwrap_or_else(|why| {
                 let (first, last) = (header.base_offset, header.last_offset());
                 self.skipped.get_or_insert_with(|| {
                     format!("offsets {first} to {last} were skipped: {why}")
                 });
-                (VecDeque::new(), INFLATED_BYTES_MAX)
+                (VecDeque::new(), DECOMPRESSED_BYTES_MAX)
             });
-            work += inflated;
+            work += decompressed;
             let cut = entries.back().filter(|_| entries.len() == room).map(|last| last.offset);
             self.queue.extend(entries);
-            if cut.is_some() || work >= INFLATED_BYTES_MAX / 4 {
+            if cut.is_some() || work >= DECOMPRESSED_BYTES_MAX / 4 {
                 match self.is_backward {
                     true => done.start = cut.unwrap_or(header.base_offset).max(from),
                     false => done.end = (cut.unwrap_or_else(|| header.last_offset()) + 1).min(end),
@@ -214,8 +214,8 @@ impl Lane {
         room: usize,
         range: &Range<i64>,
     ) -> Result<(VecDeque<Entry>, usize), String> {
-        let inflated = section(header, &batch, INFLATED_BYTES_MAX, &mut Scratch::default());
-        let all = match inflated.map_err(|e| e.to_string())? {
+        let decompressed = section(header, &batch, DECOMPRESSED_BYTES_MAX, &mut Scratch::default());
+        let all = match decompressed.map_err(|e| e.to_string())? {
             Cow::Borrowed(lent) => batch.slice_ref(lent),
             Cow::Owned(owned) => owned.into(),
         };

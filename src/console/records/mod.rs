@@ -28,7 +28,7 @@ use self::{
     lane::Lane,
     pending::Pending,
     request::Request,
-    scan::{Need, Scan, Terms},
+    scan::{Need, Scan, ScanOptions},
     view::View,
 };
 use super::{
@@ -52,7 +52,7 @@ use crate::{
 const SHOWN: usize = 50;
 /// How many records one load adds to a tail.
 const TAIL_SHOWN: usize = 200;
-/// How long a request waits for its turn among the scans.
+/// How long a request waits in the queue of scans.
 const QUEUE_TIME: Duration = Duration::from_secs(6);
 /// How long one request may wait for the schema registry, besides the lookup that exceeds this.
 const LOOKUP_TIME: Duration = Duration::from_secs(2);
@@ -107,7 +107,7 @@ impl Page {
         }
 
         let busy = |_| unavailable("Other searches are running. Try again in a moment.".to_owned());
-        let _turn = timeout(QUEUE_TIME, self.scans.acquire()).await.map_err(busy)?;
+        let _permit = timeout(QUEUE_TIME, self.scans.acquire()).await.map_err(busy)?;
         let mut leaders = leaders([&topic]);
         leaders.retain(|tp, _| request.partitions.contains(&tp.partition));
         let (ranges, lanes) = plan(cluster, &leaders, &request).await;
@@ -122,7 +122,7 @@ impl Page {
         Ok(view.results(&ranges, &scan))
     }
 
-    /// With the terms of a page.
+    /// With the options of a page.
     fn new_scan(
         &self,
         topic: &MetadataResponseTopic,
@@ -144,14 +144,14 @@ impl Page {
             None if request.is_tail && request.is_search() => 16 << 20,
             None => 64 << 20,
         };
-        let terms = Terms {
+        let opts = ScanOptions {
             output: Output::Messages,
             records_max,
             shown_bytes: if request.is_single { 1 << 20 } else { 4 << 10 },
             work_max,
             time_max: Duration::from_secs(if request.is_tail { 2 } else { 4 }),
         };
-        Box::new(Scan::new(request, terms, lanes))
+        Box::new(Scan::new(request, opts, lanes))
     }
 
     /// Gives `scan` what it needs until it is done.

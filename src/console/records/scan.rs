@@ -55,7 +55,7 @@ pub(crate) struct Matches {
 
 /// The output and the limits of one request.
 #[derive(Debug, Clone)]
-pub(super) struct Terms {
+pub(super) struct ScanOptions {
     pub(super) output: Output,
     pub(super) records_max: usize,
     /// Of a key or a value.
@@ -106,7 +106,7 @@ pub(super) enum Need {
 
 pub(super) struct Scan {
     pub(super) request: Request,
-    pub(super) terms: Terms,
+    pub(super) opts: ScanOptions,
     pub(super) lanes: Vec<Lane>,
     /// Responses by lane, for the next step.
     pub(super) fetched: Vec<(usize, Result<Fetched, String>)>,
@@ -125,14 +125,14 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new(mut request: Request, terms: Terms, lanes: Vec<Lane>) -> Self {
+    pub(super) fn new(mut request: Request, opts: ScanOptions, lanes: Vec<Lane>) -> Self {
         let fresh = Tally { is_resumed: !request.cursor.is_empty(), ..Tally::default() };
         let mut tally = request.so_far.take().unwrap_or(fresh);
         request.search.evidence = std::mem::take(&mut tally.evidence);
         Self {
-            deadline: Instant::now() + terms.time_max,
+            deadline: Instant::now() + opts.time_max,
             request,
-            terms,
+            opts,
             lanes,
             fetched: Vec::new(),
             found: Vec::new(),
@@ -181,24 +181,24 @@ impl Scan {
 
     /// Gives the next step of a walk its own limits.
     pub(super) fn renew(&mut self) {
-        self.deadline = Instant::now() + self.terms.time_max;
+        self.deadline = Instant::now() + self.opts.time_max;
         self.work = 0;
         self.examined = 0;
     }
 
     fn has_room(&self) -> bool {
-        self.work < self.terms.work_max
+        self.work < self.opts.work_max
             && self.lanes.iter().map(Lane::held_bytes).sum::<usize>() < HELD_BYTES_MAX
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.found.len() >= self.terms.records_max
+        self.found.len() >= self.opts.records_max
             || self.matches.lines.len() >= LINES_BYTES_MAX
             || self.matches.entries.len() >= QUEUED_MAX
     }
 
     pub(super) fn is_spent(&self) -> bool {
-        self.is_full() || self.work >= self.terms.work_max || Instant::now() >= self.deadline
+        self.is_full() || self.work >= self.opts.work_max || Instant::now() >= self.deadline
     }
 
     /// How many fetches of `bytes_max` may be pending before they are needed. None for a page that
@@ -207,7 +207,7 @@ impl Scan {
         if !self.is_long_search() {
             return 0;
         }
-        (self.terms.work_max.saturating_sub(self.work) / (2 * bytes_max)).min(PARALLEL_FETCHES)
+        (self.opts.work_max.saturating_sub(self.work) / (2 * bytes_max)).min(PARALLEL_FETCHES)
     }
 
     /// The lanes that will need a fetch, those with the fewest records first.
@@ -265,8 +265,8 @@ impl Scan {
     }
 
     fn accept_fetched(&mut self) {
-        let queued_max = match self.terms.output {
-            Output::Messages if !self.request.is_search() => self.terms.records_max,
+        let queued_max = match self.opts.output {
+            Output::Messages if !self.request.is_search() => self.opts.records_max,
             _ => QUEUED_MAX / self.lanes.len().max(1),
         };
         for (index, fetched) in std::mem::take(&mut self.fetched) {
@@ -284,7 +284,7 @@ impl Scan {
         let search = &self.request.search;
         let known = || search.schemas.values().filter(|found| found.is_ok()).count();
         for column in 0..2 {
-            // Even the cache is asked only so often: each question is a step.
+            // Even the cache is queried only so often: each query is a step.
             match search.needs(column, record) {
                 Some(Needed::Schema(id))
                     if search.schemas.len() < 10 * SCHEMAS_MAX && known() < SCHEMAS_MAX =>
@@ -309,7 +309,7 @@ impl Scan {
         self.examined += 1;
         self.tally.add_record(timestamp);
 
-        let is_hidden = self.terms.output == Output::Committed && entry.outcome != Outcome::Final;
+        let is_hidden = self.opts.output == Output::Committed && entry.outcome != Outcome::Final;
         let wanted = &self.request.exception;
         if is_hidden
             || !self.request.covers(timestamp)
@@ -325,7 +325,7 @@ impl Scan {
             Err(why) => return self.tally.add_opaque(partition, entry.offset, &why),
         }
 
-        match self.terms.output {
+        match self.opts.output {
             Output::Messages if self.request.is_grouped => {}
             Output::Messages => self.found.push(self.message(partition, entry, record, &decoded)),
             Output::Lines(format) => {
@@ -351,7 +351,7 @@ impl Scan {
             (_, true) => Form::Json,
             _ => Form::Text,
         };
-        let (text, is_json) = form.show(bytes, self.terms.shown_bytes);
+        let (text, is_json) = form.show(bytes, self.opts.shown_bytes);
 
         Some(Field {
             text,
@@ -370,7 +370,7 @@ impl Scan {
         decoded: &[Decoded; 2],
     ) -> Message {
         let form = self.request.search.form;
-        let limit = HEADER_BYTES_SHOWN.max(self.terms.shown_bytes / 16);
+        let limit = HEADER_BYTES_SHOWN.max(self.opts.shown_bytes / 16);
         let headers = record.headers().take(HEADERS_SHOWN).map(|(name, value)| {
             let text = || value.map(|value| form.show(value, limit).0);
             (Form::Text.show(name, limit).0, decode_header(form, name, value).or_else(text))

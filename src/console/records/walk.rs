@@ -14,7 +14,7 @@ use super::{
     lane::Lane,
     plan, readable_topic,
     request::Request,
-    scan::{Matches, Output, Scan, Terms},
+    scan::{Matches, Output, Scan, ScanOptions},
 };
 use crate::{
     Page, Viewer,
@@ -104,8 +104,12 @@ impl Walk {
             unavailable(format!("{WALKS_MAX} downloads or replays are running. Try again later."))
         })?;
         let mut scan = node.new_scan(&topic, request, Vec::new());
-        scan.terms =
-            Terms { output, work_max: 8 << 20, time_max: Duration::from_secs(1), ..scan.terms };
+        scan.opts = ScanOptions {
+            output,
+            work_max: 8 << 20,
+            time_max: Duration::from_secs(1),
+            ..scan.opts
+        };
         let is_valid = |span: &&Span| !span.offsets.is_empty() && span.offsets.start >= 0;
         Ok(Self {
             topic,
@@ -148,7 +152,7 @@ impl Walk {
         }
         let leaders = leaders([&topic]);
 
-        let _turn = node.scans.acquire().await.map_err(|_| ended())?;
+        let _permit = node.scans.acquire().await.map_err(|_| ended())?;
         scan.renew();
         while !scan.is_spent() {
             if scan.lanes.is_empty() {

@@ -46,7 +46,7 @@ pub(crate) enum Origin {
 pub(crate) struct Registry {
     origin: Origin,
     cache: Mutex<Cache>,
-    turn: tokio::sync::Mutex<()>,
+    mutex: tokio::sync::Mutex<()>,
     /// With its expiry.
     session: tokio::sync::Mutex<Option<(Session, Instant)>>,
 }
@@ -116,8 +116,8 @@ struct Reference {
 
 impl Registry {
     pub(crate) fn new(origin: Origin) -> Self {
-        let (turn, session) = Default::default();
-        Self { origin, cache: Mutex::default(), turn, session }
+        let (mutex, session) = Default::default();
+        Self { origin, cache: Mutex::default(), mutex, session }
     }
 
     pub(crate) fn is_own(&self) -> bool {
@@ -146,7 +146,7 @@ impl Registry {
     }
 
     pub(crate) async fn lookup(&self, id: i32) -> Lookup {
-        let _turn = self.turn.lock().await;
+        let _guard = self.mutex.lock().await;
         if let Some(found) = self.cached(id) {
             return found;
         }
@@ -285,7 +285,7 @@ impl Registry {
                 Err(unavailable(&why, &format!("Check the {SCHEMA_REGISTRY}ssl.* keys")))
             }
             Err(Failure::Failed(why)) => Err(unreachable_registry(&why)),
-            Err(Failure::Refused(status, body)) => {
+            Err(Failure::Rejected(status, body)) => {
                 let cause = format!("HTTP status {status}");
                 let body = serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default();
                 let code = body.get("error_code").and_then(serde_json::Value::as_i64);

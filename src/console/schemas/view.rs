@@ -30,7 +30,7 @@ fn type_of(version: &Version) -> &str {
 
 impl Page {
     /// As `viewer`, so the registry applies their ACLs.
-    async fn ask_registry<T: DeserializeOwned>(
+    async fn query_registry<T: DeserializeOwned>(
         &self,
         viewer: &Viewer,
         target: &str,
@@ -70,7 +70,7 @@ impl Page {
     /// The schema that a record names, which may outlive its subjects.
     async fn schema(&self, viewer: &Viewer, id: &str) -> Result<Document, Error> {
         let shown: Version =
-            self.ask_registry(viewer, &format!("/schemas/ids/{}", escape(id))).await?;
+            self.query_registry(viewer, &format!("/schemas/ids/{}", escape(id))).await?;
         let content =
             worker::run(move || html! { p { (type_of(&shown)) } pre { (shown.to_lines()) } });
         let content = content.await.map_err(|why| Error::new(Error::STORE, why))?;
@@ -78,7 +78,7 @@ impl Page {
     }
 
     async fn subjects(&self, viewer: &Viewer, find: &str) -> Result<Document, Error> {
-        let names: Vec<String> = self.ask_registry(viewer, "/subjects").await?;
+        let names: Vec<String> = self.query_registry(viewer, "/subjects").await?;
         let wanted = find.to_lowercase();
         let names = names.into_iter().filter(|name| name.to_lowercase().contains(&wanted));
         let mut rows: Vec<_> = names.map(|name| (name, [Cell::EMPTY; 3])).collect();
@@ -96,7 +96,7 @@ impl Page {
         }
         for (name, latest) in &mut rows {
             let target = format!("/subjects/{}/versions/latest", escape(name));
-            *latest = match self.ask_registry::<Version>(viewer, &target).await {
+            *latest = match self.query_registry::<Version>(viewer, &target).await {
                 Ok(v) => [Cell::text(type_of(&v)), Cell::integer(v.version), Cell::integer(v.id)],
                 Err(e) => [Cell::styled(e, "quiet"), Cell::EMPTY, Cell::EMPTY],
             };
@@ -114,13 +114,13 @@ impl Page {
 
     async fn subject(&self, viewer: &Viewer, name: &str, number: i32) -> Result<Document, Error> {
         let path = format!("/subjects/{}/versions", escape(name));
-        let shown: Version = self.ask_registry(viewer, &format!("{path}/{number}")).await?;
-        let numbers: Vec<i32> = self.ask_registry(viewer, &path).await?;
+        let shown: Version = self.query_registry(viewer, &format!("{path}/{number}")).await?;
+        let numbers: Vec<i32> = self.query_registry(viewer, &path).await?;
         let config = format!("/config/{}?defaultToGlobal=true", escape(name));
-        let config: Value = self.ask_registry(viewer, &config).await?;
+        let config: Value = self.query_registry(viewer, &config).await?;
         let before = numbers.iter().rfind(|number| **number < shown.version);
         let old: Version = match before {
-            Some(number) => self.ask_registry(viewer, &format!("{path}/{number}")).await?,
+            Some(number) => self.query_registry(viewer, &format!("{path}/{number}")).await?,
             None => shown.clone(),
         };
         let new = shown.clone();

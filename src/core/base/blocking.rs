@@ -54,7 +54,10 @@ pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// As [`lock`], but returns `None` if the mutex is held and `give_up` is or becomes true.
-pub fn lock_unless<T>(mutex: &Mutex<T>, give_up: impl Fn() -> bool) -> Option<MutexGuard<'_, T>> {
+pub(crate) fn lock_unless<T>(
+    mutex: &Mutex<T>,
+    give_up: impl Fn() -> bool,
+) -> Option<MutexGuard<'_, T>> {
     let mut guard = mutex.try_lock();
     while guard.is_none() && !give_up() {
         guard = call(|| mutex.try_lock_for(CHECK_INTERVAL));

@@ -39,7 +39,7 @@ pub static CLEANER_FAILURES: Counter = Counter::new();
 static ERRORS: [Counter; 256] = [const { Counter::new() }; 256];
 
 /// Counts an error code that is written into a response.
-pub fn count_error(code: ErrorCode) {
+pub(crate) fn count_error(code: ErrorCode) {
     let index =
         usize::try_from(code.code().saturating_add(1)).ok().filter(|_| code != ErrorCode::None);
     if let Some(counter) = index.and_then(|index| ERRORS.get(index)) {

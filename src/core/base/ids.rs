@@ -46,8 +46,6 @@ impl Uuid {
     pub const ZERO: Self = Self([0; 16]);
     /// The topic id of `__cluster_metadata`; as a directory id: UNASSIGNED.
     pub const ONE: Self = Self::small(1);
-    /// As a directory id: LOST.
-    pub const LOST_DIR: Self = Self::small(2);
     /// As a directory id: the replica's directory is not chosen yet.
     pub const UNASSIGNED_DIR: Self = Self::ONE;
 
@@ -177,8 +175,8 @@ mod tests {
     fn directory_names() {
         assert_eq!(TopicPartition::from_dir_name("a-b-3"), Some(TopicPartition::new("a-b", 3)));
         for bad in ["a", "-3", "a--3", "a-x", "a-3.f00-delete"] {
-            let got = TopicPartition::from_dir_name(bad);
-            assert!(got.is_none() || bad == "a--3", "{bad}: {got:?}");
+            let actual = TopicPartition::from_dir_name(bad);
+            assert!(actual.is_none() || bad == "a--3", "{bad}: {actual:?}");
         }
     }
 }

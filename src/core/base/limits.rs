@@ -5,9 +5,9 @@ pub const METADATA_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Length of the fixed header of a record batch v2, in bytes.
 pub const BATCH_HEADER_BYTES: usize = 61;
 /// Offset and length fields that stand before every batch, in bytes (`Records.LOG_OVERHEAD`).
-pub const LOG_OVERHEAD_BYTES: usize = 12;
+pub(crate) const LOG_OVERHEAD_BYTES: usize = 12;
 /// Batches a producer is remembered by, for duplicates (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
-pub const PRODUCER_BATCHES_RETAINED: usize = 5;
+pub(crate) const PRODUCER_BATCHES_RETAINED: usize = 5;
 /// Partitions that one CreateTopics request may add (`ReplicationControlManager`).
 pub const PARTITIONS_PER_CREATE_MAX: usize = 10_000;
 /// Most topics, configs, users, quotas or ACLs in one command to the controller.
@@ -18,7 +18,7 @@ pub const COMMAND_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub const TOPIC_NAME_LEN_MAX: usize = 249;
 /// Producer ids in a block that the controller hands out (`ProducerIdsBlock.java`).
 pub const PRODUCER_ID_BLOCK: i32 = 1000;
-/// Answers that one connection may owe before it is read no further.
+/// Responses that one connection may owe before it is read no further.
 pub const IN_FLIGHT_PER_CONNECTION_MAX: usize = 64;
 /// Descriptors that files and nodes need beside open log files, for each of the two shares below.
 const fn spare_descriptors(limit: u64) -> u64 {

@@ -1,5 +1,5 @@
-//! Nouns that every room shares: ids, offsets, epochs, time, ports, Kafka error codes, limits.
-//! Pure; uses no other room.
+//! Types that every module shares: ids, offsets, epochs, time, ports, Kafka error codes, limits.
+//! Pure; uses no other module.
 
 pub mod backoff;
 pub mod blocking;

@@ -1,6 +1,6 @@
 //! Planted bugs, for proving that the tests which guard against them would find them. Each place
-//! asks [`mutant`]; without the feature `mutants`, which only tests set, the answer is a constant
-//! no that costs nothing.
+//! calls [`mutant`]; without the feature `mutants`, which only tests set, the result is a constant
+//! `false` that costs nothing.
 
 /// A bug that can be planted: one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,7 +20,7 @@ pub enum Mutant {
     ServePastHighWatermark,
     /// The leader drops a follower from the ISR without asking the controller.
     ShrinkWithoutController,
-    /// A leader that was deposed goes on appending and answering.
+    /// A leader that was deposed goes on appending and responding.
     StaleLeaderServes,
     /// Batches are appended whatever their checksum says.
     CrcUnchecked,
@@ -36,9 +36,9 @@ pub enum Mutant {
     AckBeforeSync,
     /// A broker whose last life ended uncleanly stays eligible to lead.
     UncleanStaysEligible,
-    /// A coordinator answers as soon as it has appended.
+    /// A coordinator replies as soon as it has appended.
     CoordinatorAnswersEarly,
-    /// A coordinator answers as if it had not loaded what lies above the high watermark.
+    /// A coordinator replies as if it had not loaded what lies above the high watermark.
     LoadedUnseen,
     /// Transactions are loaded, and their markers written, from what is not committed.
     LoadUncommitted,
@@ -62,7 +62,7 @@ pub enum Mutant {
     CompactionCountsAborted,
     /// A cleaned segment takes the place of its sources before it is on disk.
     CleanedUnsynced,
-    /// A share partition answers acknowledgements before they are written.
+    /// A share partition responds to acknowledgements before they are written.
     ShareAckBeforeWrite,
     /// A share partition hands out what another member has.
     ShareTwoAcquirers,
@@ -70,11 +70,11 @@ pub enum Mutant {
     ShareFenceSkipped,
     /// A share partition forgets what it holds for a member when a write fails.
     ShareLostWithWrite,
-    /// A share partition stays when another broker led between two terms of this one.
+    /// A share partition stays when another broker led between two epochs of this one.
     ShareOutlivesEpoch,
     /// A write of share state that comes late takes the start offset back.
     ShareStartGoesBack,
-    /// Segments are deleted while `retention.bytes` asks for them still.
+    /// Segments are deleted while `retention.bytes` still retains them.
     RetentionTooEarly,
     /// Records are served that were deleted.
     ServeDeleted,
@@ -82,7 +82,7 @@ pub enum Mutant {
     TopicIdReused,
     /// A flush that comes after its partition was deleted takes the log directory offline.
     FlushAfterDeletion,
-    /// Several logs that wait to be synced together are told that it was done.
+    /// Several logs that wait to be synced together are reported as synced.
     VolumeSyncSkipped,
     /// A read skips a corrupt range without an error.
     CorruptionSkipped,
@@ -138,14 +138,14 @@ pub enum Mutant {
     RestoreLeavesTransactionsOpen,
     /// A copy of the cluster's disks takes the bucket without watching the heartbeat.
     KeeperSkipsWatch,
-    /// The ring's state does not include the records of held appends.
-    HeldUncommitted,
-    /// A turn empties a half of the ring without writing out what is held.
-    HeldReleasedEarly,
+    /// The ring's state does not include the records of buffered appends.
+    BufferUncommitted,
+    /// A flush cycle empties a half of the ring without writing out buffered bytes.
+    BufferReleasedEarly,
     /// A power cut brings back the ring's records of a segment that was truncated.
-    HeldOutlivesSegment,
-    /// A sync leaves out what is held.
-    HeldUnsynced,
+    BufferOutlivesSegment,
+    /// A sync leaves out buffered bytes.
+    BufferUnsynced,
     /// A cancelled move drops its new replicas without a read-back.
     RevertWithoutReadBack,
     /// A controller suspects itself although it hears some brokers.

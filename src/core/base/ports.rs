@@ -78,12 +78,12 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Reads at most `buf.len()` bytes from `pos`; 0 at the end of the file.
     fn read_at(&self, buf: &mut [u8], pos: u64) -> io::Result<usize>;
 
-    /// As [`File::read_at`], but answers `WouldBlock` instead of waiting for the disk.
+    /// As [`File::read_at`], but returns `WouldBlock` instead of waiting for the disk.
     fn read_at_nowait(&self, buf: &mut [u8], pos: u64) -> io::Result<usize> {
         self.read_at(buf, pos)
     }
 
-    /// Waits until `len` bytes from `pos` are in memory, as far as there is room for them, and has what
+    /// Waits until `len` bytes from `pos` are in memory, as far as they fit, and has what
     /// follows read meanwhile. Nothing to do where reading never waits for a disk.
     fn prefetch(&self, _pos: u64, _len: usize) -> io::Result<()> {
         Ok(())
@@ -105,7 +105,8 @@ pub trait File: Send + Sync + fmt::Debug {
         fill(buf, pos, |buf, pos| self.read_at(buf, pos))
     }
 
-    /// As [`File::read_exact_at`], but unless it `may_wait` for the disk it answers `WouldBlock` instead.
+    /// As [`File::read_exact_at`], but unless it `may_wait` for the disk it returns `WouldBlock`
+    /// instead.
     fn read_exact_at_if(&self, may_wait: bool, buf: &mut [u8], pos: u64) -> io::Result<()> {
         match may_wait {
             true => self.read_exact_at(buf, pos),
@@ -116,7 +117,7 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Writes all of `parts`, one after the other, at `pos`. On an error some bytes may be there.
     fn write_all_at(&self, parts: &[&[u8]], pos: u64) -> io::Result<()>;
 
-    /// As [`File::write_all_at`], for bytes that [`File::read_tail`] will soon be asked for.
+    /// As [`File::write_all_at`], for bytes that [`File::read_tail`] will soon read.
     fn write_tail(&self, parts: &[&[u8]], pos: u64) -> io::Result<()> {
         self.write_all_at(parts, pos)
     }
@@ -145,13 +146,13 @@ pub trait File: Send + Sync + fmt::Debug {
     /// written there later costs less. [`File::set_len`] gives back what was not used.
     ///
     /// # Errors
-    /// Where there is no such thing, or no room. Writing works all the same.
+    /// Where there is no such thing, or no space. Writing works all the same.
     fn reserve(&self, _pos: u64, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Whether nobody else has the file open, so that nobody misses what is cut off it. To be asked
-    /// last before that: the answer holds no longer than this handle.
+    /// Whether nobody else has the file open, so that nobody misses what is cut off it. Call it
+    /// last before that: the result is valid no longer than this handle.
     fn is_sole(&self) -> bool {
         false
     }
@@ -225,7 +226,7 @@ pub trait Volume: Send + Sync + fmt::Debug {
     /// several, unless others write there, too.
     ///
     /// # Errors
-    /// Some write failed since the last call, of this process or another. Which, only the files tell.
+    /// A write of any process failed since the last call. Only the files show which.
     fn sync(&self) -> io::Result<()>;
 
     /// Bytes that wait in memory to be written, to this and to other file systems.
@@ -235,7 +236,7 @@ pub trait Volume: Send + Sync + fmt::Debug {
 /// A lock on a file; dropping it releases the lock.
 pub trait FileLock: Send + Sync + fmt::Debug {}
 
-// The wrappers in `log/dir/stall/fs.rs` and `os/patient.rs` must forward every method, including
+// The wrappers in `log/dir/stall/fs.rs` and `os/retrying.rs` must forward every method, including
 // those with a default body.
 /// A file system.
 pub trait Fs: Send + Sync + fmt::Debug {
@@ -260,7 +261,7 @@ pub trait Fs: Send + Sync + fmt::Debug {
     /// # Errors
     /// `WouldBlock` if another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>>;
-    /// Size and room of the file system that holds `path`.
+    /// Size and free space of the file system that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
     /// The file system that holds the directory `path`; `None` where it cannot be synced as a whole,
     /// or a failure could go unnoticed.

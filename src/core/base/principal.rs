@@ -1,4 +1,4 @@
-//! Who asks, as Kafka names them (`KafkaPrincipal`): a type and a name, such as `User:alice`.
+//! The requester, as in Kafka (`KafkaPrincipal`): a type and a name, such as `User:alice`.
 
 use std::{fmt, str::FromStr, sync::Arc};
 

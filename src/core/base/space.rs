@@ -4,7 +4,7 @@
 use super::ports::Space;
 
 /// At or below this percentage of free space nothing is preallocated.
-pub const PREALLOCATE_PERCENT: u64 = 20;
+pub(crate) const PREALLOCATE_PERCENT: u64 = 20;
 /// At or below this one deleted files are removed without their delay. A purge aims for it too.
 pub const RELEASE_PERCENT: u64 = 15;
 /// At or below this one quarantine files, and then deleted topics, are purged early.
@@ -14,7 +14,7 @@ const USEFUL_BYTES_MIN: u64 = 1 << 20;
 
 /// The bytes that must be freed for more than `percent` of `space` to be free.
 #[must_use]
-pub const fn shortfall(space: Space, percent: u64) -> u64 {
+pub(crate) const fn shortfall(space: Space, percent: u64) -> u64 {
     match space.total {
         0 => 0,
         total => (total / 100 * percent + 1).saturating_sub(space.usable),

@@ -1,5 +1,5 @@
 //! Subscriptions to clients' metrics (KIP-714, `ClientMetricsConfigs`): their keys, the rules of
-//! these, and what DescribeConfigs tells. Uses `describe`, `keys`, `layers`, `value`.
+//! these, and what DescribeConfigs returns. Uses `describe`, `keys`, `layers`, `value`.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub fn is_list(name: &str) -> bool {
 /// Checks everything that is set for a subscription.
 ///
 /// # Errors
-/// The code and the sentence that Kafka answers with.
+/// The code and the message that Kafka returns.
 pub fn validate(own: &BTreeMap<String, String>) -> Result<(), (ErrorCode, String)> {
     for (name, text) in own {
         let Some(key) = KEYS.iter().find(|k| k.name == name) else {
@@ -63,7 +63,7 @@ pub fn validate(own: &BTreeMap<String, String>) -> Result<(), (ErrorCode, String
     Ok(())
 }
 
-/// What a subscription asks, and whom.
+/// What a subscription requests, and from whom.
 #[derive(Debug)]
 pub struct Subscription {
     /// Beginnings of the names of metrics; `*` for all.

@@ -1,4 +1,4 @@
-//! What DescribeConfigs tells of a topic or a broker, as plain structs (`ConfigHelper`): value,
+//! What DescribeConfigs returns for a topic or a broker, as plain structs (`ConfigHelper`): value,
 //! source, synonyms in order of strength. Uses `keys`, `layers`, `load`, `topic`, `value`.
 
 use std::collections::{BTreeMap, BTreeSet};

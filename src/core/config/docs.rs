@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::keys::{self, Beside, Key, Mode, Rule, Scope, ignored};
+use super::keys::{self, Constraint, Key, Mode, Rule, Scope, ignored};
 
 /// The whole page.
 #[must_use]
@@ -162,10 +162,10 @@ fn values(key: &Key) -> String {
         Rule::Throttled => "`*` or `partition:broker` pairs".to_owned(),
     };
     let beside = key.beside.iter().map(|rule| match rule {
-        Beside::AtMost(most) => format!("≤ `{most}`"),
-        Beside::Below(bound) => format!("< `{bound}`"),
-        Beside::AtLeast(least) => format!("≥ `{least}`"),
-        Beside::Bounds => {
+        Constraint::AtMost(most) => format!("≤ `{most}`"),
+        Constraint::Below(bound) => format!("< `{bound}`"),
+        Constraint::AtLeast(least) => format!("≥ `{least}`"),
+        Constraint::Bounds => {
             let (min, max) = key.bounds();
             format!("`{min}` to `{max}`")
         }

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Longest value of a dynamic setting, in UTF-16 units (`ConfigurationControlManager`).
-pub const VALUE_UNITS_MAX: usize = 32_767;
+pub(crate) const VALUE_UNITS_MAX: usize = 32_767;
 
 const CORDONED: &str = "cordoned.log.dirs";
 const CUSTOM_CLASS: &str =
@@ -25,7 +25,7 @@ const CUSTOM_CLASS: &str =
 /// Checks the length of a value that is about to be stored.
 ///
 /// # Errors
-/// Kafka's sentence; it answers INVALID_CONFIG.
+/// Kafka's message; it returns INVALID_CONFIG.
 pub fn check_length(value: &str) -> Result<(), String> {
     if value.encode_utf16().count() > VALUE_UNITS_MAX {
         return Err(format!(
@@ -41,7 +41,7 @@ pub fn check_length(value: &str) -> Result<(), String> {
 /// there.
 ///
 /// # Errors
-/// One line that names the keys, and why. Kafka answers INVALID_REQUEST with it.
+/// One line that names the keys, and why. Kafka returns INVALID_REQUEST with it.
 pub fn validate_broker_configs(
     settings: &BTreeMap<String, String>,
     per_broker: bool,
@@ -114,7 +114,7 @@ fn check_names(settings: &BTreeMap<String, String>) -> Result<(), String> {
 /// Checks what `cordoned.log.dirs` is to be on a broker with these directories.
 ///
 /// # Errors
-/// Kafka's sentence; it answers INVALID_REQUEST.
+/// Kafka's message; it returns INVALID_REQUEST.
 pub fn check_cordoned(list: &[&str], log_dirs: &[PathBuf]) -> Result<(), String> {
     if list.contains(&"*") {
         if list.len() > 1 {
@@ -149,7 +149,7 @@ fn only_per_broker(name: &str) -> bool {
 /// layers of the broker itself, as they are now.
 ///
 /// # Errors
-/// Kafka's sentence; it answers INVALID_REQUEST.
+/// Kafka's message; it returns INVALID_REQUEST.
 pub fn check_pools(settings: &BTreeMap<String, String>, current: &Layers) -> Result<(), String> {
     let pools = keys::server_keys().filter(|key| key.changes() == Mode::Pool);
     for name in pools.map(|key| key.name) {

@@ -176,7 +176,7 @@ pub fn parse_protocol_map(text: &str) -> Result<BTreeMap<String, SecurityProtoco
 ///
 /// # Errors
 /// The rule that `text` breaks.
-pub fn parse_listener(
+pub(crate) fn parse_listener(
     text: &str,
     map: &BTreeMap<String, SecurityProtocol>,
 ) -> Result<Endpoint, String> {
@@ -197,7 +197,7 @@ pub fn parse_listener(
 ///
 /// # Errors
 /// The rule that `listeners` break.
-pub fn check_distinct(listeners: &[Endpoint], ports: bool) -> Result<(), String> {
+pub(crate) fn check_distinct(listeners: &[Endpoint], ports: bool) -> Result<(), String> {
     for (i, a) in listeners.iter().enumerate() {
         for b in listeners.iter().skip(i + 1) {
             if a.name == b.name {
@@ -297,8 +297,8 @@ mod tests {
             ("PLAINTEXT://[::1:1", "not of the form host:port"),
             ("OTHER://a:1", "no protocol in listener.security.protocol.map"),
         ] {
-            let got = parse_listener(text, &map()).unwrap_err();
-            assert!(got.contains(rule), "{text}: {got}");
+            let actual = parse_listener(text, &map()).unwrap_err();
+            assert!(actual.contains(rule), "{text}: {actual}");
         }
         for text in ["a:1", "1@a", "-1@a:1", "x@a:1", "1@:1", "1@0.0.0.0:1"] {
             assert!(parse_voter(text).is_err(), "{text}");

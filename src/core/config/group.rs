@@ -1,4 +1,4 @@
-//! What a group is told: its own settings over the broker's, within the broker's bounds; and the
+//! A group's config: its own settings over the broker's, within the broker's bounds; and the
 //! checks of them in Kafka's words (`GroupConfig`). Uses `describe`, `keys`, `layers`,
 //! `share_group`, `value`.
 
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     describe::{self, ConfigEntry, Synonym},
-    keys::{Beside, Key, Mode, groups::KEYS, server_key},
+    keys::{Constraint, Key, Mode, groups::KEYS, server_key},
     layers::{ConfigSource, Layers},
     share_group::ShareReset,
     value::{FromValue, Value},
@@ -37,7 +37,7 @@ pub(super) fn effective(
 fn bounds(broker: &Key, layers: &Layers) -> (i64, i64) {
     let (min, mut max) = broker.bounds();
     for beside in broker.beside {
-        if let Beside::AtMost(name) = beside {
+        if let Constraint::AtMost(name) = beside {
             (*name).clone_into(&mut max);
         }
     }

@@ -286,14 +286,14 @@ impl ServerConfig {
             Mechanism::Gssapi => false,
             // A session's token is checked on each request, without waiting for a provider.
             Mechanism::OauthBearer
-                if sasl.tokens.as_ref().is_some_and(|terms| terms.introspection().is_some()) =>
+                if sasl.tokens.as_ref().is_some_and(|opts| opts.introspection().is_some()) =>
             {
                 false
             }
             // Anyone can write an unsigned token, so its listener has to be named.
             Mechanism::OauthBearer => {
                 !self.http.sign_in_listeners.is_empty()
-                    || sasl.tokens.as_ref().is_some_and(|terms| terms.keys.is_some())
+                    || sasl.tokens.as_ref().is_some_and(|opts| opts.keys.is_some())
             }
             Mechanism::Plain | Mechanism::ScramSha256 | Mechanism::ScramSha512 => true,
         };

@@ -32,7 +32,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A Java class that logs somebody in, and what it is told.
+/// A login module's Java class, and its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginModule {
     /// The class, with its package.
@@ -345,8 +345,8 @@ mod tests {
             ),
             ("/* A required;", "unterminated comment: missing */"),
         ] {
-            let told = parse_module(text).unwrap_err();
-            assert!(told.contains(why) && !told.contains("secret"), "{text}: {told}");
+            let error = parse_module(text).unwrap_err();
+            assert!(error.contains(why) && !error.contains("secret"), "{text}: {error}");
         }
     }
 

@@ -15,9 +15,9 @@ use super::{
     sasl::{self, Mechanism},
 };
 
-/// What a listener is told of Kerberos.
+/// A listener's Kerberos config.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KerberosTerms {
+pub struct KerberosConfig {
     /// For whom tickets have to be, as `kafka/host@REALM` or without the realm.
     pub principal: String,
     /// The file with its keys.
@@ -27,7 +27,7 @@ pub struct KerberosTerms {
 }
 
 /// The key that names the service.
-pub const SERVICE_NAME: &str = "sasl.kerberos.service.name";
+pub(crate) const SERVICE_NAME: &str = "sasl.kerberos.service.name";
 
 /// How a client gets its tickets: the options of `Krb5LoginModule`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,10 +70,10 @@ impl KerberosLogin {
     }
 
     /// A node authenticates as its listener's principal, to peers with the same service name.
-    pub(super) fn of_node(module: &LoginModule, terms: &KerberosTerms) -> Option<Self> {
+    pub(super) fn of_node(module: &LoginModule, opts: &KerberosConfig) -> Option<Self> {
         let only_accepts =
             option(module, "isInitiator").is_some_and(|v| v.eq_ignore_ascii_case("false"));
-        let own = terms.principal.split(['/', '@']).next().map(str::to_owned);
+        let own = opts.principal.split(['/', '@']).next().map(str::to_owned);
         Self::of(module, option(module, "serviceName").or(own)).ok().filter(|_| !only_accepts)
     }
 }
@@ -99,7 +99,7 @@ pub(super) fn read(
     name: &str,
     module: Option<&LoginModule>,
     layers: &Layers,
-) -> Result<KerberosTerms, (String, String)> {
+) -> Result<KerberosConfig, (String, String)> {
     let key = sasl::module_key(name, Mechanism::Gssapi);
     let option = |name: &str| option(module?, name);
     let Some((keytab, principal)) = option("keyTab").zip(option("principal")) else {
@@ -127,7 +127,7 @@ pub(super) fn read(
     let rules = own("sasl.kerberos.principal.to.local.rules");
     let list: Vec<String> = layers.get(&rules);
     let names = NameRules::parse(&list).map_err(|rule| (rules, rule))?;
-    Ok(KerberosTerms { principal, keytab: path_of(keytab), names })
+    Ok(KerberosConfig { principal, keytab: path_of(keytab), names })
 }
 
 /// Rules in their order (`sasl.kerberos.principal.to.local.rules`): the first that applies names the user.
@@ -356,10 +356,10 @@ mod tests {
         ] {
             assert_eq!(user(rules, name).as_deref(), Ok(found), "{name}");
         }
-        let told = user(rules, "alice@THIRD").unwrap_err();
-        assert!(told.contains("to alice@THIRD; DEFAULT applies only to realm HOME"), "{told}");
-        let told = user("RULE:[2:$1/$2]", "db/host@HOME").unwrap_err();
-        assert!(told.contains("produces \"db/host\" from db/host@HOME"), "{told}");
+        let error = user(rules, "alice@THIRD").unwrap_err();
+        assert!(error.contains("to alice@THIRD; DEFAULT applies only to realm HOME"), "{error}");
+        let error = user("RULE:[2:$1/$2]", "db/host@HOME").unwrap_err();
+        assert!(error.contains("produces \"db/host\" from db/host@HOME"), "{error}");
         assert!(user("RULE:[1:$1]s/.*//", "alice@HOME").is_err(), "nobody has an empty name");
         assert!(user(rules, "a/b/c@HOME").is_err(), "Kafka takes two parts at most");
     }
@@ -375,13 +375,13 @@ mod tests {
             ("RULE:[1:$1](a[)", "invalid pattern"),
             ("RULE:[1:$1]s/a/$1/", "has no group 1"),
         ] {
-            let told = NameRules::parse(&[text.to_owned()]).unwrap_err();
-            assert!(told.starts_with(text) && told.contains(why), "{text}: {told}");
+            let error = NameRules::parse(&[text.to_owned()]).unwrap_err();
+            assert!(error.starts_with(text) && error.contains(why), "{text}: {error}");
         }
     }
 
     proptest::proptest! {
-        /// Any text ends in rules or an error, and rules give any name an answer.
+        /// Any text ends in rules or an error, and rules give any name a result.
         #[test]
         fn any_text_is_rules_or_an_error(
             rule in r"RULE:\[[0-2]:[$0-9a@]{0,6}\](\([a.*|]{0,4}\))?(s/[a.*(|)]{0,4}/[$0-9a]{0,4}/g?)?",

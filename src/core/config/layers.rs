@@ -101,7 +101,7 @@ impl Layers {
     /// The value of the strongest of `names` that is given, else the first default among them; with
     /// the milliseconds in a unit of these names, by their endings.
     #[must_use]
-    pub fn strongest(&self, names: &[&str]) -> Option<(Value, i64)> {
+    pub(crate) fn strongest(&self, names: &[&str]) -> Option<(Value, i64)> {
         let given = names.iter().find_map(|name| {
             let (text, _) = self.given(name)?;
             Some((*name, Value::parse(table_row(name), text).ok()?))
@@ -144,7 +144,7 @@ impl Layers {
     }
 }
 
-/// The row behind a name that our own code asks for.
+/// The row behind a name that our own code looks up.
 fn table_row(name: &str) -> &'static Key {
     match load::key_of(name) {
         Some(row) => row,

@@ -42,7 +42,7 @@ pub fn release(text: &str) -> Option<Release> {
 /// The value of a topic config that is already stored. A `segment.bytes` that only older releases
 /// accept still counts.
 #[must_use]
-pub fn stored_value(key: &Key, text: &str) -> Option<Value> {
+pub(crate) fn stored_value(key: &Key, text: &str) -> Option<Value> {
     Value::parse(key, text).ok().or_else(|| {
         let bytes = text.trim().parse::<i32>().ok().map(i64::from)?;
         (key.name == "segment.bytes" && bytes >= SEGMENT_BYTES_MIN).then_some(Value::Number(bytes))

@@ -43,7 +43,7 @@ impl Listener {
             max_connections: own("max.connections"),
             max_connection_creation_rate: own("max.connection.creation.rate"),
             congestion_control: layers.get::<Option<String>>(&control).filter(|c| !c.is_empty()),
-            // What is wrong with it `roles` tells.
+            // `roles` reports its errors.
             sasl: endpoint
                 .protocol
                 .has_sasl()
@@ -55,7 +55,7 @@ impl Listener {
     }
 }
 
-/// What is set of TLS for a listener that speaks it. What is wrong with it `roles` tells.
+/// The TLS config of a listener that uses TLS. `roles` reports its errors.
 pub(super) fn tls(name: &str, protocol: SecurityProtocol, layers: &Layers) -> Option<Arc<Tls>> {
     protocol
         .has_tls()

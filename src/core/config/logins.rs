@@ -25,7 +25,7 @@ const fn needs(by: Mechanism) -> &'static str {
 
 impl ServerConfig {
     /// Whether this controller admits nodes by their host: it has an authorizer, but none of its
-    /// listeners tells a node from any other anonymous caller.
+    /// listeners distinguishes a node from any other anonymous caller.
     #[must_use]
     pub fn admits_nodes_by_host(&self) -> bool {
         let authenticates = |l: &Listener| {
@@ -142,10 +142,10 @@ mod tests {
         }
         let key = "listener.name.external.plain.sasl.jaas.config";
         assert!(with("").unwrap_err().contains("enables PLAIN but has no users"));
-        let told = with(&format!("{key}=a.Other required user_a=secret;")).unwrap_err();
-        assert!(told.contains(MODULE) && !told.contains("secret"), "{told}");
-        let told = with(&format!("{key}={MODULE} required user_a=secret")).unwrap_err();
-        assert!(told.contains("semi-colon") && !told.contains("secret"), "{told}");
+        let reported = with(&format!("{key}=a.Other required user_a=secret;")).unwrap_err();
+        assert!(reported.contains(MODULE) && !reported.contains("secret"), "{reported}");
+        let reported = with(&format!("{key}={MODULE} required user_a=secret")).unwrap_err();
+        assert!(reported.contains("semi-colon") && !reported.contains("secret"), "{reported}");
         let between = format!(
             "{key}={MODULE} required user_a=x;\ninter.broker.listener.name=EXTERNAL\n\
              sasl.mechanism.inter.broker.protocol=PLAIN"
@@ -156,8 +156,8 @@ mod tests {
              INTERNAL:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n\
              listener.name.controller.plain.sasl.jaas.config={MODULE} required user_a=x"
         );
-        let told = with(&format!("{controllers};")).unwrap_err();
-        assert!(told.contains("nodes authenticate to the controllers"), "{told}");
+        let reported = with(&format!("{controllers};")).unwrap_err();
+        assert!(reported.contains("nodes authenticate to the controllers"), "{reported}");
         let (config, _) = with(&format!("{controllers} username=a password=x;")).unwrap();
         assert_eq!(config.controller_login().unwrap().user, "a");
         let (_, warnings) = load(COMBINED, "sasl.jaas.config=x").unwrap();
@@ -177,9 +177,9 @@ mod tests {
         };
         let good = module("useKeyTab=true keyTab=\"/k\" principal=\"kafka/h@R\"");
         let (config, warnings) = load(COMBINED, &good).unwrap();
-        let terms = config.listener("EXTERNAL").unwrap().sasl.clone().unwrap().kerberos.clone();
-        let terms = terms.unwrap();
-        assert_eq!((&*terms.keytab, &*terms.principal), ("/k", "kafka/h@R"));
+        let opts = config.listener("EXTERNAL").unwrap().sasl.clone().unwrap().kerberos.clone();
+        let opts = opts.unwrap();
+        assert_eq!((&*opts.keytab, &*opts.principal), ("/k", "kafka/h@R"));
         assert!(warnings.is_empty() && config.not_built_yet().is_empty(), "{warnings:?}");
         let rules = "listener.name.external.sasl.kerberos.principal.to.local.rules";
         for (changes, why) in [
@@ -193,8 +193,8 @@ mod tests {
                 "without isInitiator=false",
             ),
         ] {
-            let told = load(COMBINED, &changes).unwrap_err();
-            assert!(told.contains(why), "{why}: {told}");
+            let error = load(COMBINED, &changes).unwrap_err();
+            assert!(error.contains(why), "{why}: {error}");
         }
         let (config, _) =
             load(COMBINED, &format!("{good}\ninter.broker.listener.name=EXTERNAL")).unwrap();

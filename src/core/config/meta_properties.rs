@@ -141,7 +141,7 @@ pub struct Identity {
     /// The cluster's id.
     pub cluster_id: String,
     /// Ids of the usable directories. A directory without an id gets one from the caller, who
-    /// writes its file anew.
+    /// rewrites its file.
     pub directory_ids: BTreeMap<PathBuf, Option<Uuid>>,
     /// Directories that cannot be used, with the reason: they start offline.
     pub offline: BTreeMap<PathBuf, String>,
@@ -309,7 +309,7 @@ impl Ensemble {
         }
     }
 
-    /// What a node with the configured `node_id` is; `has_metadata_log` tells whether a directory
+    /// What a node with the configured `node_id` is; `has_metadata_log` is whether a directory
     /// holds `__cluster_metadata-0`.
     ///
     /// # Errors
@@ -436,8 +436,8 @@ mod tests {
             (Some("broker.id=1\n".to_owned()), "version 0"),
             (None, "/b not formatted"),
         ] {
-            let got = check(&good, second.as_deref()).unwrap_err().to_string();
-            assert!(got.contains(text), "{got}");
+            let actual = check(&good, second.as_deref()).unwrap_err().to_string();
+            assert!(actual.contains(text), "{actual}");
         }
         let none = check_none();
         assert!(none.contains("No readable meta.properties"), "{none}");

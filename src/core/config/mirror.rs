@@ -159,7 +159,7 @@ impl fmt::Debug for Mirror {
 }
 
 impl Mirror {
-    /// The one that the settings of all brokers tell of.
+    /// The one that the settings of all brokers describe.
     #[must_use]
     pub fn of(settings: &BTreeMap<String, String>) -> Option<Self> {
         let all = [Stage::Promoting, Stage::Ending];

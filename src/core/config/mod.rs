@@ -1,5 +1,5 @@
 //! Configuration: THE table of keys, values, loading and layering, what a server and a topic make
-//! of them, what DescribeConfigs tells of them. Pure: text in, values out. Uses `base`.
+//! of them, what DescribeConfigs returns for them. Pure: text in, values out. Uses `base`.
 //!
 //! # Decisions
 //! - The config table names every key. A Kafka key that Vltava does not need is ignored, with the
@@ -47,4 +47,4 @@ pub use listener::Listener;
 pub use load::{Problem, Problems, Settings, Sources};
 pub use server::ServerConfig;
 pub use share_group::ShareReset;
-pub use topic::{CompressionType, TimestampType, TopicConfigError};
+pub use topic::{CompressionType, TimestampType};

@@ -8,7 +8,7 @@ use super::{
 };
 
 pub(super) const KEY: &str = "vltava.http.page.public.url";
-/// Under these, a path with the prefix could not be told from one without it.
+/// Under these, a path with the prefix would look like one without it.
 const RESERVED: [&str; 2] = ["do", "sign-in"];
 
 /// The value of `vltava.http.page.public.url`.

@@ -12,7 +12,7 @@ use super::{
 
 /// The registry's address.
 pub const LISTENER: &str = "vltava.registry.listener";
-/// The name under which its certificate is held. No Kafka listener can have it.
+/// The name under which its certificate is stored. No Kafka listener can have it.
 pub const TLS_NAME: &str = "HTTPS (registry)";
 /// The topic config that marks the registry's topic.
 pub const PROTECTION: &str = "vltava.registry.protection";
@@ -23,7 +23,7 @@ pub const EXCLUSIVE: &str = "exclusive";
 /// Its value when an operator has taken the topic from the registry.
 pub const OFF: &str = "off";
 /// The prefix of Confluent's topic configs.
-pub const CONFLUENT: &str = "confluent.";
+pub(crate) const CONFLUENT: &str = "confluent.";
 /// The limit of the registry's memory.
 pub const MAX_BYTES: &str = "vltava.registry.max.bytes";
 /// The limit of one user's part of it.

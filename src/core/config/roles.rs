@@ -1,5 +1,6 @@
 //! The rules that settings of a server keep together: roles, listeners, quorum
-//! (`KafkaConfig.validateValues`), and the numeric cross-checks. Uses the other files of this room.
+//! (`KafkaConfig.validateValues`), and the numeric cross-checks. Uses the other files of this
+//! module.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +12,7 @@ use super::{
     http,
     keys::{
         self,
-        Beside::{AtLeast, AtMost, Below, Bounds},
+        Constraint::{AtLeast, AtMost, Below, Bounds},
         Key,
     },
     layers::Layers,
@@ -152,20 +153,21 @@ pub(super) struct Advertised {
     pub(super) controllers: Vec<Endpoint>,
 }
 
-/// What others are told about the listeners `bound`, given what `advertised.listeners` says
+/// What is advertised for the listeners `bound`, given what `advertised.listeners` says
 /// (`effectiveAdvertisedBrokerListeners`, `effectiveAdvertisedControllerListeners`).
 pub(super) fn advertised(
     bound: &[Endpoint],
-    told: Option<&[Endpoint]>,
+    advertised: Option<&[Endpoint]>,
     controller_names: &[String],
     own_vote: Option<&Voter>,
 ) -> Advertised {
     let is_controller = |e: &&Endpoint| controller_names.contains(&e.name);
-    let brokers = told.unwrap_or(bound).iter().filter(|e| !is_controller(e)).cloned().collect();
+    let brokers =
+        advertised.unwrap_or(bound).iter().filter(|e| !is_controller(e)).cloned().collect();
     let mut controllers = Vec::new();
     for (i, name) in controller_names.iter().enumerate() {
         let named = |e: &&Endpoint| e.name == *name;
-        if let Some(e) = told.unwrap_or_default().iter().find(named) {
+        if let Some(e) = advertised.unwrap_or_default().iter().find(named) {
             controllers.push(e.clone());
         } else if let Some(e) = bound.iter().find(named) {
             let anywhere = e.host.is_empty() || e.host == "0.0.0.0";
@@ -289,12 +291,12 @@ fn check_controller(config: &ServerConfig, out: &mut Collector<'_>) {
 
 fn check_broker(config: &ServerConfig, out: &mut Collector<'_>) {
     let key = "advertised.listeners";
-    let told = &config.advertised_listeners;
-    if told.is_empty() {
+    let advertised = &config.advertised_listeners;
+    if advertised.is_empty() {
         out.add(key, "no broker listener is left after excluding controller.listener.names");
         return;
     }
-    for e in told.iter().filter(|e| config.listener(&e.name).is_none()) {
+    for e in advertised.iter().filter(|e| config.listener(&e.name).is_none()) {
         out.add(key, format!("{} is not in listeners", e.name));
     }
     let between = &config.inter_broker_listener;
@@ -303,8 +305,8 @@ fn check_broker(config: &ServerConfig, out: &mut Collector<'_>) {
     } else {
         "security.inter.broker.protocol"
     };
-    out.require(told.iter().any(|e| e.name == *between), key, || {
-        let names: Vec<_> = told.iter().map(|e| e.name.as_str()).collect();
+    out.require(advertised.iter().any(|e| e.name == *between), key, || {
+        let names: Vec<_> = advertised.iter().map(|e| e.name.as_str()).collect();
         format!(
             "inter-broker listener {between} is not advertised; set inter.broker.listener.name to \
              one of {}",

@@ -7,9 +7,9 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use super::{
     endpoint::listener_prefix,
     jaas::{self, LoginModule, Secret},
-    kerberos::{self, KerberosLogin, KerberosTerms},
+    kerberos::{self, KerberosConfig, KerberosLogin},
     layers::Layers,
-    oauth::{self, TokenSource, TokenTerms},
+    oauth::{self, TokenConfig, TokenSource},
     tls::Given,
 };
 
@@ -87,17 +87,17 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// What a listener asks of who connects.
+/// What a listener requires of its clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListenerSasl {
     /// `sasl.enabled.mechanisms`: what clients may choose from.
     pub mechanisms: Vec<Mechanism>,
     /// Users of PLAIN and their passwords.
     pub users: BTreeMap<String, Secret>,
-    /// What is asked of tokens, where they are taken.
-    pub tokens: Option<TokenTerms>,
-    /// What is asked of Kerberos tickets, where they are taken.
-    pub kerberos: Option<KerberosTerms>,
+    /// Requirements for tokens, where they are accepted.
+    pub tokens: Option<TokenConfig>,
+    /// Requirements for Kerberos tickets, where they are accepted.
+    pub kerberos: Option<KerberosConfig>,
     /// As whom this node logs in at such a listener of another.
     pub logins: BTreeMap<Mechanism, Arc<Login>>,
     /// `sasl.server.max.receive.size`: longest frame of who is not logged in yet.
@@ -244,17 +244,17 @@ pub(super) fn read(name: &str, layers: &Layers) -> Result<ListenerSasl, (String,
     for mechanism in mechanisms.iter().copied() {
         let module = module(name, mechanism, layers)?;
         if mechanism == Mechanism::Gssapi {
-            let terms = kerberos::read(name, module.as_ref(), layers)?;
-            let login = module.as_ref().and_then(|module| KerberosLogin::of_node(module, &terms));
+            let opts = kerberos::read(name, module.as_ref(), layers)?;
+            let login = module.as_ref().and_then(|module| KerberosLogin::of_node(module, &opts));
             logins.extend(login.map(|login| (mechanism, Arc::new(Login::by_kerberos(login)))));
-            kerberos = Some(terms);
+            kerberos = Some(opts);
         } else if let Some(module) = &module {
             let of_mechanism = mechanism.name().to_ascii_lowercase();
             let given = |key: &str| {
                 let name = format!("{prefix}{of_mechanism}.{key}");
                 layers.value(&name).map(|value| (name, value.text()))
             };
-            // Without a login nobody comes from here: `logins` tells where somebody has to.
+            // Without a login nobody comes from here: `logins` reports where one is needed.
             if let Ok(login) = Login::of(mechanism, module, &given) {
                 logins.insert(mechanism, Arc::new(login));
             }

@@ -1,5 +1,5 @@
 //! What a server makes of its settings: typed, checked, in one struct. The rules about roles and
-//! listeners together are `roles`. Uses `base` and the other files of this room.
+//! listeners together are `roles`. Uses `base` and the other files of this module.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -32,7 +32,7 @@ pub struct Roles {
     pub controller: bool,
 }
 
-/// Everything a node is told, checked against each other.
+/// All of a node's settings, checked against each other.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ServerConfig {
     /// `node.id`.
@@ -41,9 +41,9 @@ pub struct ServerConfig {
     pub roles: Roles,
     /// `listeners`, in their order.
     pub listeners: Vec<Listener>,
-    /// What clients and brokers are told: one entry for each advertised broker listener.
+    /// Advertised to clients and brokers: one entry for each advertised broker listener.
     pub advertised_listeners: Vec<Endpoint>,
-    /// What controllers are told: one entry for each controller listener of this node.
+    /// Advertised to controllers: one entry for each controller listener of this node.
     pub advertised_controller_listeners: Vec<Endpoint>,
     /// `controller.listener.names`, in capitals; not empty.
     pub controller_listener_names: Vec<String>,
@@ -195,7 +195,7 @@ impl ServerConfig {
         out
     }
 
-    /// As whom this broker logs in at others; `None` where they ask for no login.
+    /// As whom this broker logs in at others; `None` where they require no login.
     #[must_use]
     pub fn broker_login(&self) -> Option<Arc<Login>> {
         let by = self.layers.text("sasl.mechanism.inter.broker.protocol");
@@ -203,7 +203,7 @@ impl ServerConfig {
         sasl.logins.get(&Mechanism::from_name(&by)?).cloned()
     }
 
-    /// As whom this node logs in at controllers; `None` where they ask for no login.
+    /// As whom this node logs in at controllers; `None` where they require no login.
     #[must_use]
     pub fn controller_login(&self) -> Option<Arc<Login>> {
         let by = self.layers.text("sasl.mechanism.controller.protocol");
@@ -237,7 +237,7 @@ impl ServerConfig {
         let names = upper(layers.list("controller.listener.names"));
         let early = layers.list("early.start.listeners");
         let own_vote = p.voters.iter().find(|v| i64::from(v.id.0) == layers.number("node.id"));
-        let advertised = roles::advertised(&p.bound, p.told.as_deref(), &names, own_vote);
+        let advertised = roles::advertised(&p.bound, p.advertised.as_deref(), &names, own_vote);
         let first = names.first().and_then(|n| Some((n, p.map.get(n).copied()?)));
         let metadata_log_dir = layers.get::<Option<String>>("metadata.log.dir");
         let value = |name: &str| layers.value(name);
@@ -293,7 +293,7 @@ struct Parsed {
     ip_limits: BTreeMap<String, usize>,
     log_dirs: Vec<PathBuf>,
     bound: Vec<Endpoint>,
-    told: Option<Vec<Endpoint>>,
+    advertised: Option<Vec<Endpoint>>,
     http_listener: Option<(String, u16)>,
     between: (String, SecurityProtocol),
 }
@@ -321,13 +321,13 @@ impl Parsed {
         let log_dirs = roles::log_dirs(out);
         let map = map?;
         let bound = out.each("listeners", |text| endpoint::parse_listener(text, &map));
-        let told = out.each("advertised.listeners", |t| endpoint::parse_listener(t, &map));
+        let advertised = out.each("advertised.listeners", |t| endpoint::parse_listener(t, &map));
         out.ok("listeners", endpoint::check_distinct(&bound, true));
-        out.ok("advertised.listeners", endpoint::check_distinct(&told, false));
+        out.ok("advertised.listeners", endpoint::check_distinct(&advertised, false));
         if bound.is_empty() {
             out.add("listeners", "must name at least one listener");
         }
-        let told = layers.fixed.contains("advertised.listeners").then_some(told);
+        let advertised = layers.fixed.contains("advertised.listeners").then_some(advertised);
         let http_listener = layers
             .get::<Option<String>>("vltava.http.listener")
             .filter(|text| !text.is_empty())
@@ -346,7 +346,7 @@ impl Parsed {
             ip_limits,
             log_dirs,
             bound,
-            told,
+            advertised,
             http_listener,
             between,
         })
@@ -396,8 +396,8 @@ pub(super) mod tests {
         let (config, _) = load(COMBINED, guide).unwrap();
         assert_eq!(config.inter_broker_listener, "BROKER");
         assert_eq!(config.advertised_listeners.len(), 1);
-        let told = &config.advertised_controller_listeners[0];
-        assert_eq!((told.host.as_str(), told.port), ("localhost", 9093));
+        let advertised = &config.advertised_controller_listeners[0];
+        assert_eq!((advertised.host.as_str(), advertised.port), ("localhost", 9093));
         assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
         assert_eq!(config.metadata_log_dir, PathBuf::from("/tmp/kafka-logs"));
     }
@@ -501,8 +501,8 @@ pub(super) mod tests {
                 "must not be one of controller.listener.names",
             ),
         ] {
-            let got = load(base, changes).unwrap_err();
-            assert!(got.contains(text), "{changes}: {got}");
+            let actual = load(base, changes).unwrap_err();
+            assert!(actual.contains(text), "{changes}: {actual}");
         }
         assert!(load(COMBINED, "listeners=PLAINTEXT://:1,CONTROLLER://0.0.0.0:2").is_ok());
         let dynamic = format!("{none}\ncontroller.quorum.bootstrap.servers=localhost:9093");
@@ -538,8 +538,8 @@ pub(super) mod tests {
             ("cordoned.log.dirs=/x", "/x is not in log.dirs"),
             ("max.connections.per.ip.overrides=a", "not of the form host:count"),
         ] {
-            let got = load(COMBINED, changes).unwrap_err();
-            assert!(got.contains(text), "{changes}: {got}");
+            let actual = load(COMBINED, changes).unwrap_err();
+            assert!(actual.contains(text), "{changes}: {actual}");
         }
     }
 
@@ -555,10 +555,13 @@ pub(super) mod tests {
              CONTROLLER:PLAINTEXT\nsasl.enabled.mechanisms=DIGEST-MD5",
         );
         assert!(text.contains("mechanism DIGEST-MD5; supported: PLAIN, SCRAM"), "{text}");
-        let told = load(COMBINED, "authorizer.class.name=x.StandardAuthorizer").unwrap_err();
-        assert!(told.contains("org.apache.kafka.metadata.authorizer.StandardAuthorizer"), "{told}");
-        let told = load(COMBINED, "super.users=User:a;b").unwrap_err();
-        assert!(told.contains("principalType:principalName but got b"), "{told}");
+        let error = load(COMBINED, "authorizer.class.name=x.StandardAuthorizer").unwrap_err();
+        assert!(
+            error.contains("org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            "{error}"
+        );
+        let error = load(COMBINED, "super.users=User:a;b").unwrap_err();
+        assert!(error.contains("principalType:principalName but got b"), "{error}");
         let (text, _) = refused("create.topic.policy.class.name=x.Policy");
         assert!(text.contains("create.topic.policy.class.name"), "{text}");
         let (text, warnings) = refused("ssl.protocol=TLS\nssl.provider=BC");

@@ -19,7 +19,7 @@ pub const READ_ONLY: &str = "vltava.remote.storage.read.only";
 pub const KAFKA_METADATA_TOPIC: &str = "__remote_log_metadata";
 
 /// The key that bounds how long a record of a tiered topic waits for its upload.
-pub const MAX_AGE: &str = "vltava.remote.storage.max.age.ms";
+pub(crate) const MAX_AGE: &str = "vltava.remote.storage.max.age.ms";
 const ENDPOINT: &str = "vltava.remote.storage.endpoint";
 const ACCESS_KEY: &str = "vltava.remote.storage.access.key.id";
 const SECRET_KEY: &str = "vltava.remote.storage.secret.access.key";
@@ -70,18 +70,18 @@ fn parse_url(url: &str) -> Result<(Service, String), &'static str> {
                          file:///DIRECTORY";
     let (scheme, rest) = url.split_once("://").ok_or(FORMS)?;
     let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let (folders, stem) = match path.strip_suffix('*') {
+    let (dirs, stem) = match path.strip_suffix('*') {
         Some(path) => path.rsplit_once('/').unwrap_or(("", path)),
         None => (path.trim_end_matches('/'), ""),
     };
     let is_odd = |part: &str| ["", ".", ".."].contains(&part);
-    if (!folders.is_empty() && folders.split('/').any(is_odd)) || path.contains(char::is_control) {
+    if (!dirs.is_empty() && dirs.split('/').any(is_odd)) || path.contains(char::is_control) {
         return Err("has a path with an empty part, a . or .., or a control character");
     }
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
     let service = match scheme.to_ascii_lowercase().as_str() {
-        "file" if bucket.is_empty() && !folders.is_empty() => {
-            return Ok((Service::Directory(format!("/{folders}").into()), stem.to_owned()));
+        "file" if bucket.is_empty() && !dirs.is_empty() => {
+            return Ok((Service::Directory(format!("/{dirs}").into()), stem.to_owned()));
         }
         "file" => return Err("needs an absolute path, as in file:///mnt/tier"),
         "s3" => Service::S3,
@@ -93,8 +93,8 @@ fn parse_url(url: &str) -> Result<(Service, String), &'static str> {
         return Err("must name only a bucket and a prefix: the server and the credentials have \
                     their own keys, such as vltava.remote.storage.endpoint");
     }
-    let slash = if folders.is_empty() { "" } else { "/" };
-    Ok((service(bucket.to_owned()), format!("{folders}{slash}{stem}")))
+    let slash = if dirs.is_empty() { "" } else { "/" };
+    Ok((service(bucket.to_owned()), format!("{dirs}{slash}{stem}")))
 }
 
 impl Location {
@@ -249,7 +249,7 @@ pub(super) fn check_topic(topic: &TopicConfig, layers: &Layers) -> Result<(), St
     Ok(())
 }
 
-/// Turning tiering off deletes the remote records, so it must be asked for.
+/// Turning tiering off deletes the remote records, so it must be requested.
 ///
 /// # Errors
 /// The text for the client.

@@ -34,11 +34,11 @@ pub struct Tls {
     pub allows_other_owner: bool,
     /// `ssl.allow.san.changes`: whether a new certificate may lack names that the old one had.
     pub allows_other_names: bool,
-    /// What was asked for and is not there, one line each.
+    /// What was requested and is not there, one line each.
     pub left_out: Vec<String>,
 }
 
-/// Certificates, perhaps with a key. Of which format they are is told from the content.
+/// Certificates, perhaps with a key. Their format is detected from the content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Store {
     /// The key of the configuration that gives it.
@@ -110,7 +110,7 @@ pub enum Version {
 }
 
 /// All cipher suites that are spoken, by Java's names.
-pub const SUITES: [&str; 9] = [
+pub(crate) const SUITES: [&str; 9] = [
     "TLS_AES_256_GCM_SHA384",
     "TLS_AES_128_GCM_SHA256",
     "TLS_CHACHA20_POLY1305_SHA256",
@@ -144,8 +144,8 @@ impl Tls {
             if let Some((value, _)) = layers.given(&own) {
                 return Some((own, value.to_owned()));
             }
-            // There the login says who a client is, so Kafka asks for a certificate only where that is
-            // said for this very listener.
+            // There the login says who a client is, so Kafka requests a certificate only where that
+            // is said for this very listener.
             if key == "ssl.client.auth" && protocol == SecurityProtocol::SaslSsl {
                 return None;
             }
@@ -246,7 +246,7 @@ fn file(given: Given<'_>, key: &str) -> Option<(String, Place)> {
     found.map(|(name, path)| (name, Place::File(PathBuf::from(path.trim()))))
 }
 
-/// The formats that Kafka has. Which one a store is of its content tells.
+/// The formats that Kafka has. A store's content determines its format.
 fn check_format(given: Given<'_>, key: &str) -> Result<(), Broken> {
     let known = |format: &str| {
         ["", "JKS", "JCEKS", "PKCS12", "PEM"]
@@ -435,9 +435,9 @@ mod tests {
             ("ssl.principal.mapping.rules=x", "ssl.principal.mapping.rules", "expected a rule"),
         ] {
             let store = if text.contains("keystore") { "" } else { STORE };
-            let told = of(SecurityProtocol::Ssl, &format!("{store}{text}\n")).unwrap_err();
-            assert!(told.0 == key && told.1.contains(rule), "{text}: {told:?}");
-            assert!(!told.1.contains("secret"), "{told:?}");
+            let error = of(SecurityProtocol::Ssl, &format!("{store}{text}\n")).unwrap_err();
+            assert!(error.0 == key && error.1.contains(rule), "{text}: {error:?}");
+            assert!(!error.1.contains("secret"), "{error:?}");
         }
     }
 

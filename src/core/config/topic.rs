@@ -1,4 +1,4 @@
-//! What a topic is told: overrides over the broker's layers, typed; and the checks of a topic's
+//! A topic's config: overrides over the broker's layers, typed; and the checks of a topic's
 //! overrides in Kafka's words (`LogConfig`). Uses `keys`, `layers`, `value`.
 
 use std::collections::BTreeMap;
@@ -120,7 +120,7 @@ impl TopicConfig {
 
     /// Size at which a segment is closed.
     #[must_use]
-    pub fn max_segment_bytes(&self) -> i32 {
+    pub(crate) fn max_segment_bytes(&self) -> i32 {
         self.internal_segment_bytes.unwrap_or(self.segment_bytes)
     }
 }
@@ -152,7 +152,7 @@ pub(super) fn effective(
 /// other and the broker's layers (`LogConfig.validate`).
 ///
 /// # Errors
-/// The first override that is refused. Kafka answers INVALID_CONFIG with the error's text.
+/// The first override that is rejected. Kafka returns INVALID_CONFIG with the error's text.
 pub fn validate_topic_configs(
     overrides: &BTreeMap<String, String>,
     layers: &Layers,
@@ -273,8 +273,8 @@ mod tests {
             ),
         ] {
             let overrides = map(&[("min.compaction.lag.ms", "10"), (key, value)]);
-            let got = validate_topic_configs(&overrides, &Layers::default()).unwrap_err();
-            assert_eq!(got.to_string(), text);
+            let actual = validate_topic_configs(&overrides, &Layers::default()).unwrap_err();
+            assert_eq!(actual.to_string(), text);
         }
         let fine = map(&[("internal.segment.bytes", "100"), ("cleanup.policy", "")]);
         assert_eq!(validate_topic_configs(&fine, &Layers::default()), Ok(()));

@@ -163,7 +163,7 @@ impl Value {
 
     /// The value of a key of the table that nobody gives; `None` is Kafka's null.
     #[must_use]
-    pub fn default_of(key: &Key) -> Option<Self> {
+    pub(crate) fn default_of(key: &Key) -> Option<Self> {
         key.default.and_then(|text| Self::parse(key, text).ok())
     }
 

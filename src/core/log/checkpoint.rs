@@ -106,9 +106,9 @@ mod tests {
     #[test]
     fn offsets_as_kafka_writes_them() {
         let text = "0\n2\na-b 0 17\nz 12 9000000000\n";
-        let got = parse_offsets(text).unwrap();
-        assert_eq!(got[&TopicPartition::new("z", 12)], 9_000_000_000);
-        assert_eq!(offsets_text(&got), text);
+        let actual = parse_offsets(text).unwrap();
+        assert_eq!(actual[&TopicPartition::new("z", 12)], 9_000_000_000);
+        assert_eq!(offsets_text(&actual), text);
         assert_eq!(parse_offsets("").unwrap(), BTreeMap::new());
         assert_eq!(parse_offsets("0\n1\na \t 0  5").unwrap().len(), 1, "any whitespace");
     }

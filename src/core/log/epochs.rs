@@ -13,10 +13,10 @@ pub(super) struct EpochEntry {
     pub(super) start: Offset,
 }
 
-/// The answer to "where does this epoch end".
+/// The result of an epoch end offset query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The largest known epoch that is not above the one asked for.
+    /// The largest known epoch that is not above the requested one.
     pub epoch: LeaderEpoch,
     /// The offset after its last record.
     pub end: Offset,
@@ -67,7 +67,7 @@ impl Epochs {
         self.entries.last().map(|e| e.epoch)
     }
 
-    /// The first record whose epoch the file does not tell; `Offset::MAX` if there is none. An
+    /// The first record whose epoch the file does not record; `Offset::MAX` if there is none. An
     /// epoch without records is no reason to write the file.
     pub(super) fn unsaved_from(&self) -> Offset {
         self.unsaved_from
@@ -131,7 +131,7 @@ impl Epochs {
         let end = self.entries.get(above)?.start;
         let floor = above.checked_sub(1).and_then(|at| self.entries.get(at));
         // Below all that is known: data before the log start is gone, so that the start of the
-        // first known epoch is where the asker must begin.
+        // first known epoch is where the requester must begin.
         Some(EpochEnd { epoch: floor.map_or(epoch, |e| e.epoch), end })
     }
 

@@ -6,13 +6,13 @@ use super::integrity::corrupt::CorruptRange;
 use crate::base::{Offset, Uuid, ports::FileSlice};
 use crate::record::BatchError;
 
-/// A fault or refusal of the log room.
+/// A fault or rejection of the log module.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The offset is not in the log: ask within the bounds.
+    /// The offset is not in the log: request one in range.
     #[error("offset {offset} is out of range: the log has offsets {start} to {end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
         /// The log start offset.
         start: Offset,
@@ -48,10 +48,10 @@ pub enum LogError {
     #[error("{0}")]
     Unreadable(Box<CorruptRange>),
     /// Bytes to be replicated do not follow the end of the log.
-    #[error("batch base offset {got} does not match log end offset {end}")]
+    #[error("batch base offset {actual} does not match log end offset {end}")]
     UnexpectedOffset {
         /// Offset of the first batch that does not fit.
-        got: Offset,
+        actual: Offset,
         /// The log end offset.
         end: Offset,
     },
@@ -64,18 +64,18 @@ pub enum LogError {
         max: u64,
     },
     /// `INVALID_PRODUCER_EPOCH`: a newer producer took over.
-    #[error("producer {producer_id}: batch has epoch {got}, but the current epoch is {known}")]
+    #[error("producer {producer_id}: batch has epoch {actual}, but the current epoch is {known}")]
     ProducerFenced {
         /// The producer.
         producer_id: i64,
         /// The epoch that the log knows.
         known: i16,
         /// The epoch of the batch.
-        got: i16,
+        actual: i16,
     },
     /// `OUT_OF_ORDER_SEQUENCE_NUMBER`: a batch is missing before this one.
     #[error(
-        "producer {producer_id}: out of order sequence number {got} (last sequence number {last})"
+        "producer {producer_id}: out of order sequence number {actual} (last sequence number {last})"
     )]
     OutOfOrderSequence {
         /// The producer.
@@ -83,7 +83,7 @@ pub enum LogError {
         /// The last sequence that the log knows; -1 if none.
         last: i32,
         /// The first sequence of the batch.
-        got: i32,
+        actual: i32,
     },
     /// `INVALID_TXN_STATE`: a plain batch while the producer's transaction is open.
     #[error("producer {producer_id} sent a non-transactional batch during an ongoing transaction")]
@@ -98,14 +98,14 @@ pub enum LogError {
         producer_id: i64,
     },
     /// `TRANSACTION_COORDINATOR_FENCED`: a marker of a coordinator that was replaced.
-    #[error("producer {producer_id}: coordinator epoch {got} is older than {known}")]
+    #[error("producer {producer_id}: coordinator epoch {actual} is older than {known}")]
     CoordinatorFenced {
         /// The producer.
         producer_id: i64,
         /// The coordinator epoch that the log knows.
         known: i32,
         /// The epoch of the marker.
-        got: i32,
+        actual: i32,
     },
     /// The directory holds another topic of the same name: it is stray.
     #[error("{} has topic ID {found}, expected {expected}", .path.display())]

@@ -87,7 +87,8 @@ impl FileCache {
 
     /// How many files the cache keeps open.
     #[must_use]
-    pub fn open_files(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn open_files(&self) -> usize {
         let slots = self.slots();
         slots.cells.len() - slots.free.len()
     }

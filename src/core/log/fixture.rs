@@ -1,4 +1,4 @@
-//! What the tests of this room share: a directory in memory, logs in it, and what they hold.
+//! What the tests of this module share: a directory in memory, logs in it, and what they hold.
 
 use std::{path::Path, sync::Arc};
 
@@ -75,15 +75,15 @@ pub(super) fn read_all(log: &mut Log, from: Offset, max_bytes: usize) -> Vec<(Of
     let (mut out, mut at_offset) = (Vec::new(), from);
     let end = log.log_end_offset();
     while at_offset < end {
-        let got = log.read(at_offset, end, max_bytes, true, at(0)).unwrap();
-        assert!(got.bytes > 0, "nothing at {at_offset} of {end}");
-        for slice in got.slices {
+        let received = log.read(at_offset, end, max_bytes, true, at(0)).unwrap();
+        assert!(received.bytes > 0, "nothing at {at_offset} of {end}");
+        for slice in received.slices {
             let mut bytes = vec![0; slice.len];
             slice.file.read_exact_at(&mut bytes, slice.pos).unwrap();
             for item in batches(&bytes) {
                 let (h, batch) = item.expect("reads give whole batches");
                 assert!(h.next_offset() > at_offset, "no batch below what was asked for");
-                assert!(h.last_offset() < got.upper.max(h.next_offset()));
+                assert!(h.last_offset() < received.upper.max(h.next_offset()));
                 out.push((h.base_offset, batch.to_vec()));
                 at_offset = h.next_offset();
             }

@@ -31,7 +31,7 @@
 //!   logs that bypass it, three or more share a `syncfs` if little else is dirty
 //!   (`log/dir/flush_driver`). That reports a failed write only once, so after a failure each log's
 //!   files are synced individually.
-//! - A busy directory holds small appends back for a moment (`log/dir/held`). Only for those segments
+//! - A busy directory holds small appends back for a moment (`log/dir/buffered`). Only for those segments
 //!   is space preallocated, in the background, and without changing their length. The excess is freed
 //!   when the segment is closed, at a clean shutdown, and after a minute without appends.
 //! - Segments that are written directly get no preallocation, although it would save ext4 an eighth
@@ -58,22 +58,23 @@ mod recovery;
 mod segment;
 pub mod settings;
 
+pub(crate) use clean::plan::DirtyRange;
 pub use clean::{
     map::SLOT_BYTES,
-    pass::{CleanError, CleanStats, CleanTerms, Cleaning, Ward},
-    plan::{Dirt, RATIO_WHOLE},
+    pass::{CleanError, CleanOptions, CleanStats, Cleaning, LogAccess},
+    plan::RATIO_WHOLE,
 };
 pub use dir::{
     LogDir, OffsetFile,
     flush_driver::{FlushDone, FlushDriver},
-    shelf::ShelfMarks,
     state::{CleanEntry, DirState, FoundPartition, Leftover},
+    trash::TrashMarks,
 };
 pub use dir::{assigned::AssignedAt, space::Account};
 pub use epochs::EpochEnd;
 pub use error::LogError;
 pub use files::FileCache;
-pub use integrity::corrupt::{CorruptLogs, CorruptRange};
+pub use integrity::corrupt::CorruptRange;
 pub use log::{
     Log, LogInit, Recovery,
     append::Appended,
@@ -81,7 +82,7 @@ pub use log::{
     close::Closing,
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, Limits as ReadLimits, ReadSlices},
-    retention::{DeletionReason, Expired},
+    retention::Expired,
     tiered::{AbortEntry, Span},
     verified::Cursor,
 };

@@ -4,7 +4,7 @@
 
 use super::{
     FileCache, Log, LogConfig, LogDir, LogError, OffsetFile, Origin, Recovery,
-    clean::clean_test::{clean, compacting, newest, rows, terms},
+    clean::clean_test::{clean, compacting, newest, opts, rows},
     fixture::{append, at, dir, open, read_all, sim, small},
 };
 use crate::log::gate::Reason;
@@ -101,7 +101,7 @@ impl Model {
             Arc::new(self.config.clone()),
             at(0),
         );
-        let (log, _) = clean(std::mem::replace(&mut self.log, fresh), terms(self.ms));
+        let (log, _) = clean(std::mem::replace(&mut self.log, fresh), opts(self.ms));
         self.log = log;
         let after = rows(&mut self.log);
         let live = |rows| newest(rows).into_iter().filter(|(_, r)| r.3.is_some());
@@ -199,9 +199,9 @@ impl Model {
             let inner = base + self.seeded.below((next_offset(bytes) - base) as usize) as i64;
             assert_eq!(read_all(&mut self.log, inner, max), self.batches[at_batch..]);
             let upper = *base;
-            let got = self.log.read(0, upper, usize::MAX, true, at(0)).unwrap();
+            let received = self.log.read(0, upper, usize::MAX, true, at(0)).unwrap();
             let last = self.batches[..at_batch].last();
-            assert!(got.upper <= upper && (got.bytes > 0) == last.is_some());
+            assert!(received.upper <= upper && (received.bytes > 0) == last.is_some());
         }
         self.check_times();
         self.check_epochs();
@@ -223,18 +223,18 @@ impl Model {
         assert_eq!(self.log.max_timestamp(at(0)).unwrap(), max);
         let wanted = self.ms - self.seeded.below(2000) as i64;
         let want = headers.iter().find(|h| h.max_timestamp >= wanted).map(|h| h.base_offset);
-        let got = self.log.batch_for_timestamp(wanted, at(0)).unwrap();
-        assert_eq!(got.map(|f| f.header.base_offset), want, "timestamp {wanted}");
+        let actual = self.log.batch_for_timestamp(wanted, at(0)).unwrap();
+        assert_eq!(actual.map(|f| f.header.base_offset), want, "timestamp {wanted}");
         let best = headers.iter().find(|h| h.max_timestamp == max).map(|h| h.base_offset);
-        let got = self.log.batch_with_max_timestamp(true, at(0)).unwrap();
-        assert_eq!(got.map(|f| f.header.base_offset), best);
+        let actual = self.log.batch_with_max_timestamp(true, at(0)).unwrap();
+        assert_eq!(actual.map(|f| f.header.base_offset), best);
     }
 
     fn check_epochs(&mut self) {
         for (base, bytes) in &self.batches {
             let header = batches(bytes).next().unwrap().unwrap().0;
-            let got = self.log.epoch_at(*base, at(0)).unwrap();
-            assert_eq!(got, Some(header.partition_leader_epoch), "epoch at {base}");
+            let actual = self.log.epoch_at(*base, at(0)).unwrap();
+            assert_eq!(actual, Some(header.partition_leader_epoch), "epoch at {base}");
         }
     }
 
@@ -266,7 +266,7 @@ impl Model {
 #[test]
 fn a_log_is_a_list_of_batches_whatever_happens() {
     for seed in 0..80 {
-        // The last line before a panic tells which seed to run again.
+        // The last line before a panic shows which seed to run again.
         println!("seed {seed}");
         let mut model = Model::new(seed, small());
         for _ in 0..250 {

@@ -19,19 +19,19 @@ pub const CORRUPT: &str = "corrupt";
 /// Prefix of an empty file whose name has the first segment's base and the log start offset.
 pub const START_MARKER: &str = "vltava-start-";
 /// Suffix of a file that waits to be removed.
-pub const DELETED: &str = ".deleted";
+pub(crate) const DELETED: &str = ".deleted";
 /// Suffix of a file that the cleaner has not finished.
-pub const CLEANED: &str = ".cleaned";
+pub(crate) const CLEANED: &str = ".cleaned";
 /// Suffix of a file that is about to take its place.
-pub const SWAP: &str = ".swap";
+pub(crate) const SWAP: &str = ".swap";
 /// Suffix of a file that is being written.
 pub const TMP: &str = ".tmp";
 /// Text file of leader epochs in a partition's directory.
 pub const EPOCHS: &str = "leader-epoch-checkpoint";
 /// Text file with the topic id in a partition's directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// In a shelved log's directory: what the checkpoint files no longer say of it.
-pub const SHELVED: &str = "vltava-shelved";
+/// In a trashed log's directory: what the checkpoint files no longer say of it.
+pub(crate) const TRASHED: &str = "vltava-shelved";
 /// In a tiered partition: Kafka's epochs from the log start on, which a takeover has saved.
 pub const KAFKA_EPOCHS: &str = "vltava-kafka-epochs";
 /// The longest name of a file or directory.
@@ -61,7 +61,7 @@ pub fn topic_id_in(text: &str) -> Option<Uuid> {
 /// The name under which records of the segment at `base` are kept for the operator. It must not end
 /// in `.log`, or Kafka would take it for a segment.
 #[must_use]
-pub fn quarantined(base: Offset, now_ms: i64) -> String {
+pub(crate) fn quarantined(base: Offset, now_ms: i64) -> String {
     format!("quarantine-{base:020}-{now_ms}")
 }
 
@@ -85,7 +85,7 @@ pub fn parse_file(name: &str) -> Option<(Offset, &str)> {
 
 /// What a directory that is no live partition waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fate {
+pub enum LeftoverKind {
     /// `-delete`: to be removed.
     Delete,
     /// `-stray`: not in the metadata; kept for the operator.
@@ -94,7 +94,7 @@ pub enum Fate {
     Future,
 }
 
-impl Fate {
+impl LeftoverKind {
     const fn suffix(self) -> &'static str {
         match self {
             Self::Delete => "-delete",
@@ -107,12 +107,12 @@ impl Fate {
 /// `orders-7.0123456789abcdef0123456789abcdef-delete`. The topic is cut such that the name fits
 /// into 255 characters, except for a future copy.
 #[must_use]
-pub fn doomed_dir(tp: &TopicPartition, unique: Uuid, fate: Fate) -> String {
+pub fn doomed_dir(tp: &TopicPartition, unique: Uuid, fate: LeftoverKind) -> String {
     let hex = hex::encode(unique.0);
     let tail = format!("-{}.{hex}{}", tp.partition, fate.suffix());
     let room = match fate {
-        Fate::Delete | Fate::Stray => NAME_LEN_MAX.saturating_sub(tail.len()),
-        Fate::Future => tp.topic.len(),
+        LeftoverKind::Delete | LeftoverKind::Stray => NAME_LEN_MAX.saturating_sub(tail.len()),
+        LeftoverKind::Future => tp.topic.len(),
     };
     let topic: String = tp.topic.chars().take(room).collect();
     format!("{topic}{tail}")
@@ -120,8 +120,8 @@ pub fn doomed_dir(tp: &TopicPartition, unique: Uuid, fate: Fate) -> String {
 
 /// Reads a name that [`doomed_dir`] made; the topic may be cut.
 #[must_use]
-pub fn parse_doomed_dir(name: &str) -> Option<(TopicPartition, Fate)> {
-    let (rest, fate) = [Fate::Delete, Fate::Stray, Fate::Future]
+pub fn parse_doomed_dir(name: &str) -> Option<(TopicPartition, LeftoverKind)> {
+    let (rest, fate) = [LeftoverKind::Delete, LeftoverKind::Stray, LeftoverKind::Future]
         .into_iter()
         .find_map(|f| Some((name.strip_suffix(f.suffix())?, f)))?;
     let (tp, unique) = rest.rsplit_once('.')?;
@@ -146,13 +146,13 @@ mod tests {
     #[test]
     fn directories_that_wait() {
         let tp = TopicPartition::new("a.b-c", 3);
-        let name = doomed_dir(&tp, Uuid([0xab; 16]), Fate::Delete);
+        let name = doomed_dir(&tp, Uuid([0xab; 16]), LeftoverKind::Delete);
         assert_eq!(name, format!("a.b-c-3.{}-delete", "ab".repeat(16)));
-        assert_eq!(parse_doomed_dir(&name), Some((tp, Fate::Delete)));
+        assert_eq!(parse_doomed_dir(&name), Some((tp, LeftoverKind::Delete)));
         let long = TopicPartition::new("t".repeat(249), 12345);
-        let name = doomed_dir(&long, Uuid([1; 16]), Fate::Stray);
+        let name = doomed_dir(&long, Uuid([1; 16]), LeftoverKind::Stray);
         assert_eq!(name.len(), 255);
-        assert_eq!(parse_doomed_dir(&name).unwrap().1, Fate::Stray);
+        assert_eq!(parse_doomed_dir(&name).unwrap().1, LeftoverKind::Stray);
         assert_eq!(parse_doomed_dir("a-3"), None);
         assert_eq!(parse_doomed_dir("a-3.xyz-delete"), None);
     }

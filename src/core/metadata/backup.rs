@@ -168,7 +168,7 @@ impl Status {
 
     /// Of all brokers, that with the most to say: only the writer knows why a point has failed.
     #[must_use]
-    pub fn most_telling(all: impl IntoIterator<Item = Self>) -> Self {
+    pub fn most_informative(all: impl IntoIterator<Item = Self>) -> Self {
         let length = |lines: &[String]| lines.iter().map(String::len).sum::<usize>();
         let most = all.into_iter().max_by_key(|s| (length(&s.problems), length(&s.notes)));
         most.unwrap_or_default()

@@ -36,7 +36,7 @@ impl ScramMechanism {
         Self::ALL.into_iter().find(|m| i32::from(m.code()) == code)
     }
 
-    /// The name that clients ask for it by.
+    /// The name that clients request it by.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -123,7 +123,7 @@ pub struct DelegationToken {
     pub id: Arc<str>,
     /// As whom one acts with it.
     pub owner: Principal,
-    /// Who asked for it.
+    /// Who requested it.
     pub requester: Principal,
     /// Who else may renew it.
     pub renewers: Vec<Principal>,

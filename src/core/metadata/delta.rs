@@ -481,10 +481,6 @@ impl Delta {
         })
     }
 
-    /// Controllers whose registration was replayed.
-    pub fn changed_controllers(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.touched.controllers.iter().copied()
-    }
 }
 
 fn known(fits: bool, id: Uuid) -> Result<(), ReplayError> {

@@ -42,7 +42,7 @@ pub const RECORDS_VERSION_POINTS: i16 = 6;
 /// A broker that has a bucket lists this among its features. It is never finalized.
 pub const REMOTE_STORAGE: &str = "vltava.remote.storage";
 /// From 0.5.0 on a controller lists this, followed by its version, among its features: clients cannot
-/// reach it to ask. It is never finalized.
+/// reach it to query it. It is never finalized.
 pub const RELEASE_PREFIX: &str = "vltava.release.";
 
 /// The newest metadata version that binaries of data formats 1 and 2 support: 4.3-IV0.
@@ -237,13 +237,13 @@ pub fn oldest_release<'a>(levels: impl IntoIterator<Item = (&'a str, i16)>) -> R
     levels.into_iter().filter_map(since).max().unwrap_or((3, 3))
 }
 
-/// What nodes of this build tell each other that they support, `metadata.version` first.
+/// What nodes of this build advertise to each other as supported, `metadata.version` first.
 pub fn supported() -> impl Iterator<Item = (&'static str, VersionRange)> {
     let records = VersionRange { min: 0, max: RECORDS_VERSION_POINTS };
     supported_of_kafka().chain([(RECORDS_VERSION, records)])
 }
 
-/// What clients are told that this build supports, `metadata.version` first.
+/// What this build advertises to clients, `metadata.version` first.
 pub fn supported_of_kafka() -> impl Iterator<Item = (&'static str, VersionRange)> {
     let mv = VersionRange { min: METADATA_VERSION_MIN, max: METADATA_VERSION_MAX };
     let served = FEATURES.iter().filter(|f| f.served_max > 0);

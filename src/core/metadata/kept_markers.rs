@@ -11,7 +11,8 @@
 //!   metadata log, and no leader can lack it.
 //! - Per deletion and producer the first outcome stays. A producer has one transaction at a time,
 //!   so only the first to end can have been open in the deleted logs.
-//! - The restored partitions begin above `last_epoch`, which tells old transactions from new ones.
+//! - The restored partitions begin above `last_epoch`, which separates old transactions from new
+//!   ones.
 //!   Markers therefore need no acknowledgement, and stay until the topic is gone for good.
 //!
 //! Writing to the deleted logs instead would need leaders and an ISR for them. Delaying the

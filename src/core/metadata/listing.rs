@@ -14,7 +14,7 @@ use crate::{
 
 /// One thing of a cluster.
 #[derive(Debug, Clone, Copy)]
-pub enum Thing<'a> {
+pub enum Resource<'a> {
     /// A topic: name, id, and how many partitions it has.
     Topic(&'a str, Uuid, usize),
     /// A key that is set, and its value.
@@ -29,14 +29,14 @@ pub enum Thing<'a> {
     Token(&'a str, &'a str),
 }
 
-impl fmt::Display for Thing<'_> {
+impl fmt::Display for Resource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Topic(name, id, partitions) => {
                 write!(f, "topic {name} {id}, {partitions} partitions")
             }
             Self::Setting(resource, key, value) => {
-                // Nobody tells a secret, and what a broker does not know may be one.
+                // Secrets are not shown, and what a broker does not know may be one.
                 let is_secret = resource.kind == ResourceType::Broker
                     && load::key_of(key).is_none_or(Key::is_sensitive);
                 write!(f, "setting {resource} {key}={}", if is_secret { "" } else { value })

@@ -24,10 +24,10 @@ pub struct Update {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// The batch does not follow the image; nothing has changed.
-    #[error("out of order metadata batch at offset {got}: the image is at offset {at}")]
+    #[error("out of order metadata batch at offset {actual}: the image is at offset {at}")]
     OutOfOrder {
         /// The batch's offset.
-        got: i64,
+        actual: i64,
         /// The image's offset.
         at: i64,
     },
@@ -91,7 +91,7 @@ impl Loader {
                 continue;
             }
             if at.epoch < now.epoch {
-                return Err(LoadError::OutOfOrder { got: at.offset, at: now.offset });
+                return Err(LoadError::OutOfOrder { actual: at.offset, at: now.offset });
             }
             replay_all(&mut delta, records, at.offset)?;
             delta.advance(at);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     /// What a delta says has changed, as text.
-    fn said(d: &Delta) -> Vec<String> {
+    fn changes_of(d: &Delta) -> Vec<String> {
         let mut out: Vec<String> = d.changed_partitions().map(|p| format!("{p:?}")).collect();
         out.extend(d.created_topics().map(|t| format!("+{}", t.name)));
         out.extend(d.deleted_topics().map(|t| format!("-{}", t.name)));
@@ -345,7 +345,7 @@ mod tests {
             let by_checkpoint = follower.load_checkpoint(image.position, records).unwrap();
             prop_assert_eq!(&by_checkpoint.image, image);
             if let Some(by_log) = by_log {
-                prop_assert_eq!(said(&by_log.delta), said(&by_checkpoint.delta));
+                prop_assert_eq!(changes_of(&by_log.delta), changes_of(&by_checkpoint.delta));
             }
         }
     }

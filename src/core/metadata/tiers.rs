@@ -142,7 +142,7 @@ impl Head {
         self.state() == State::Settled
     }
 
-    /// Whether its offsets are in order, and its names cannot leave the partition's folders.
+    /// Whether its offsets are in order, and its names cannot leave the partition's prefixes.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         (0..=self.end()).contains(&self.start)

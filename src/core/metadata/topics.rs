@@ -119,8 +119,8 @@ impl PartitionRegistration {
         self.exceptional.as_ref().map_or(&[], |e| &e.last_known_elr)
     }
 
-    /// The leader epoch of the last unclean election, until all replicas are in sync again. It tells
-    /// a replica that missed the election why the leader lacks committed records.
+    /// The leader epoch of the last unclean election, until all replicas are in sync again. It
+    /// shows a replica that missed the election why the leader lacks committed records.
     #[must_use]
     pub fn unclean_epoch(&self) -> Option<LeaderEpoch> {
         self.exceptional.as_ref()?.unclean_epoch

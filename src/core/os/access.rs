@@ -62,7 +62,7 @@ impl Owner {
     }
 }
 
-/// The groups of a user by these files. A static binary cannot ask NSS.
+/// The groups of a user by these files. A static binary cannot query NSS.
 fn groups_of(uid: u32, passwd: &str, group: &str) -> Vec<u32> {
     fn rows(text: &str) -> impl Iterator<Item = (&str, u32, &str)> {
         text.lines().filter_map(|line| {

@@ -15,7 +15,7 @@ use std::{
 
 use rustix::fs::FlockOperation;
 
-use super::{patient::patiently, system};
+use super::{retrying::with_retries, system};
 use crate::base::ports::{DirEntry, File, FileLock, Fs, OpenMode, Space, Volume};
 
 /// The file system of the operating system.
@@ -58,7 +58,7 @@ struct OsFile(fs::File);
 
 /// Waits where the system is short of memory, and calls again what was interrupted.
 fn again<T>(what: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    patiently(|| {}, what)
+    with_retries(|| {}, what)
 }
 
 impl File for OsFile {

@@ -4,7 +4,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::system;
 
-/// Raises the soft limit of open files as far as it goes, and tells what it is then.
+/// Raises the soft limit of open files as far as it goes, and returns the new limit.
 #[must_use]
 pub fn raise_open_files() -> u64 {
     let now = getrlimit(Resource::Nofile);
@@ -12,9 +12,9 @@ pub fn raise_open_files() -> u64 {
     let highest = hard.min(std::cmp::max(soft, system::OPEN_FILES_MAX));
 
     let wanted = Rlimit { current: (highest < u64::MAX).then_some(highest), ..now };
-    let got =
+    let actual =
         if setrlimit(Resource::Nofile, wanted).is_ok() { wanted.current } else { now.current };
-    got.unwrap_or(1 << 20)
+    actual.unwrap_or(1 << 20)
 }
 
 /// The name of this machine.

@@ -1,4 +1,5 @@
-//! The ports made real: the only room that touches clocks, files, processes and entropy. Uses `base`.
+//! The ports made real: the only module that touches clocks, files, processes and entropy. Uses
+//! `base`.
 
 pub mod access;
 pub mod clock;
@@ -10,11 +11,11 @@ pub mod mapping;
 pub mod marker;
 pub mod memory;
 pub mod overlay;
-pub mod patient;
 pub mod process;
+pub(crate) mod retrying;
 pub mod service;
 mod system;
 
 pub use clock::{OsClock, OsEntropy};
 pub use fs::OsFs;
-pub use patient::PatientFs;
+pub use retrying::RetryingFs;

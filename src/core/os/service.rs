@@ -1,4 +1,5 @@
-//! What systemd is told of a service with `Type=notify` (`sd_notify(3)`). Without systemd nothing is done.
+//! Notifies systemd about a service with `Type=notify` (`sd_notify(3)`). Without systemd nothing is
+//! done.
 
 use std::{
     env,
@@ -12,7 +13,7 @@ use std::{
 
 use super::system;
 
-/// Tells the manager of this service `state`, such as `READY=1`, if there is one.
+/// Sends `state`, such as `READY=1`, to the service manager, if there is one.
 ///
 /// # Errors
 /// The socket that it named takes nothing.
@@ -42,9 +43,9 @@ mod tests {
         let path = dir.path().join("notify");
         let manager = UnixDatagram::bind(&path).unwrap();
         send(path.as_os_str(), "READY=1").unwrap();
-        let mut told = [0; 16];
-        let n = manager.recv(&mut told).unwrap();
-        assert_eq!(&told[..n], b"READY=1");
+        let mut datagram = [0; 16];
+        let n = manager.recv(&mut datagram).unwrap();
+        assert_eq!(&datagram[..n], b"READY=1");
         assert!(send(OsStr::new("/nowhere/notify"), "READY=1").is_err());
     }
 }

@@ -232,7 +232,7 @@ pub fn check_crc(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
 
 /// CRC-32C of bytes that arrive in pieces.
 #[derive(Debug)]
-pub struct Crc32c(crc_fast::Digest);
+pub(crate) struct Crc32c(crc_fast::Digest);
 
 impl Default for Crc32c {
     fn default() -> Self {
@@ -242,13 +242,13 @@ impl Default for Crc32c {
 
 impl Crc32c {
     /// Adds the next piece.
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
     /// Whether the pieces so far have the checksum `crc`.
     #[must_use]
-    pub fn matches(&self, crc: u32) -> bool {
+    pub(crate) fn matches(&self, crc: u32) -> bool {
         self.0.finalize() == u64::from(crc)
     }
 }
@@ -265,13 +265,13 @@ pub fn assign(batch: &mut [u8], base_offset: Offset, leader_epoch: i32) {
     put(batch, PARTITION_LEADER_EPOCH_AT, leader_epoch.to_be_bytes());
 }
 
-/// Marks a batch as stamped by the broker at `now_ms` and makes its CRC anew
+/// Marks a batch as stamped by the broker at `now_ms` and recomputes its CRC
 /// (`message.timestamp.type=LogAppendTime`). `batch` is exactly one batch.
-pub fn stamp_append_time(batch: &mut [u8], now_ms: i64) {
+pub(crate) fn stamp_append_time(batch: &mut [u8], now_ms: i64) {
     stamp(batch, true, now_ms);
 }
 
-/// Sets the largest timestamp of a batch whose records carry their own, and makes its CRC anew.
+/// Sets the largest timestamp of a batch whose records carry their own, and recomputes its CRC.
 /// `batch` is exactly one batch.
 pub fn stamp_max_timestamp(batch: &mut [u8], max_timestamp: i64) {
     stamp(batch, false, max_timestamp);

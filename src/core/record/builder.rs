@@ -1,5 +1,5 @@
-//! Building batches: for internal topics, the metadata log, tests, and where the broker must write
-//! a batch anew. Synchronous.
+//! Building batches: for internal topics, the metadata log, tests, and where the broker must
+//! rewrite a batch. Synchronous.
 
 use bytes::Bytes;
 
@@ -34,7 +34,7 @@ pub struct BatchBuilder {
     compression: Compression,
     append_time: Option<i64>,
     limit: usize,
-    /// The header's room, then the records as they are without compression.
+    /// Header space, then the records as they are without compression.
     buf: Vec<u8>,
 }
 
@@ -106,7 +106,7 @@ impl BatchBuilder {
 
     /// Stamps the batch with the broker's time instead of the records' own.
     #[must_use]
-    pub fn append_time(mut self, now_ms: i64) -> Self {
+    pub(crate) fn append_time(mut self, now_ms: i64) -> Self {
         self.header.attributes |= batch::LOG_APPEND_TIME;
         self.append_time = Some(now_ms);
         self
@@ -229,7 +229,7 @@ pub(super) fn finish_in_place(header: &BatchHeader, batch: &mut [u8]) {
 }
 
 /// Writes a batch with the same records under another codec. `section` is what `header`'s batch
-/// holds, inflated.
+/// holds, decompressed.
 pub(super) fn recompress(header: &BatchHeader, how: Compression, section: &[u8]) -> Bytes {
     let mut header = *header;
     header.attributes = (header.attributes & !0x07) | i16::from(how.codec().id());
@@ -283,14 +283,17 @@ mod tests {
             assert_eq!((h.codec(), h.is_transactional()), (codec.id(), true));
             assert_eq!(h.to_bytes()[..], bytes[..BATCH_BODY_AT]);
             let inner = section(&h, &bytes, 1000, &mut Scratch::default()).unwrap();
-            let got: Vec<_> =
+            let actual: Vec<_> =
                 Records::new(&inner, h.records_count).collect::<Result<_, _>>().unwrap();
             assert_eq!(
-                got[0].headers().collect::<Vec<_>>(),
+                actual[0].headers().collect::<Vec<_>>(),
                 [(&b"h"[..], None), (b"", Some(&b"x"[..]))]
             );
-            assert_eq!((got[1].timestamp_delta, got[1].key, got[1].value), (-100, None, None));
-            assert_eq!((got[2].offset_delta, got[2].key), (2, Some(&b""[..])));
+            assert_eq!(
+                (actual[1].timestamp_delta, actual[1].key, actual[1].value),
+                (-100, None, None)
+            );
+            assert_eq!((actual[2].offset_delta, actual[2].key), (2, Some(&b""[..])));
         }
     }
 
@@ -299,8 +302,8 @@ mod tests {
         let mut b = BatchBuilder::default().limit(100);
         b.append(0, None, Some(&[0; 20]), &[]).unwrap();
         let before = b.size();
-        let got = b.append(0, None, Some(&[0; 40]), &[]);
-        assert_eq!(got, Err(BatchFull { size: before, limit: 100, record: 47 }));
+        let actual = b.append(0, None, Some(&[0; 40]), &[]);
+        assert_eq!(actual, Err(BatchFull { size: before, limit: 100, record: 47 }));
         assert_eq!((b.count(), b.size()), (1, before));
     }
 

@@ -1,15 +1,15 @@
-//! Codecs of record batches: compressing as Kafka's clients do, and inflating within a bound.
+//! Codecs of record batches: compressing as Kafka's clients do, and decompressing within a bound.
 //! Owns the crates behind them; nothing that a batch claims about its size is believed.
 
 use std::{borrow::Cow, io::Write as _};
 
-use super::inflater::Inflater;
+use super::decompressor::Decompressor;
 
-pub use super::inflater::Scratch;
+pub use super::decompressor::Scratch;
 
-/// Why bytes do not inflate.
+/// Why bytes do not decompress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum InflateError {
+pub enum DecompressionError {
     /// More would come out than the caller allows.
     #[error("the decompressed records exceed the size limit")]
     TooLarge,
@@ -46,14 +46,14 @@ impl Codec {
     ///
     /// # Errors
     /// `UnknownCodec` for 5 and above.
-    pub const fn from_id(id: u8) -> Result<Self, InflateError> {
+    pub const fn from_id(id: u8) -> Result<Self, DecompressionError> {
         Ok(match id {
             0 => Self::None,
             1 => Self::Gzip,
             2 => Self::Snappy,
             3 => Self::Lz4,
             4 => Self::Zstd,
-            _ => return Err(InflateError::UnknownCodec(id)),
+            _ => return Err(DecompressionError::UnknownCodec(id)),
         })
     }
 
@@ -196,34 +196,34 @@ fn snappy(data: &[u8], out: &mut Vec<u8>) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Inflates `bytes`, of which at most `limit` bytes may come out. Memory is taken as output
+/// Decompresses `bytes`, of which at most `limit` bytes may come out. Memory is taken as output
 /// arrives, never on the word of a header. Without a codec the bytes are lent as they are.
 ///
 /// # Errors
 /// `TooLarge`, `Corrupt`.
-pub fn inflate<'a>(
+pub fn decompress<'a>(
     codec: Codec,
     bytes: &'a [u8],
     limit: usize,
     scratch: &mut Scratch,
-) -> Result<Cow<'a, [u8]>, InflateError> {
+) -> Result<Cow<'a, [u8]>, DecompressionError> {
     if codec == Codec::None {
         return if bytes.len() > limit {
-            Err(InflateError::TooLarge)
+            Err(DecompressionError::TooLarge)
         } else {
             Ok(Cow::Borrowed(bytes))
         };
     }
-    let mut inflater = Inflater::open(codec, bytes, limit, scratch)?;
+    let mut decompressor = Decompressor::open(codec, bytes, limit, scratch)?;
     let mut out = Vec::new();
     loop {
-        let part = inflater.fill()?;
+        let part = decompressor.fill()?;
         if part.is_empty() {
             return Ok(Cow::Owned(out));
         }
         out.extend_from_slice(part);
         let n = part.len();
-        inflater.consume(n);
+        decompressor.consume(n);
     }
 }
 
@@ -251,8 +251,8 @@ mod tests {
         out
     }
 
-    fn unpacked(codec: Codec, bytes: &[u8], limit: usize) -> Result<Vec<u8>, InflateError> {
-        inflate(codec, bytes, limit, &mut Scratch::default()).map(Cow::into_owned)
+    fn unpacked(codec: Codec, bytes: &[u8], limit: usize) -> Result<Vec<u8>, DecompressionError> {
+        decompress(codec, bytes, limit, &mut Scratch::default()).map(Cow::into_owned)
     }
 
     fn noise(len: usize) -> Vec<u8> {
@@ -273,8 +273,8 @@ mod tests {
             for len in [0, 1, 100, 65_535, 65_536, 65_537, 700_000] {
                 let data = noise(len);
                 let bytes = packed(how, &data);
-                let got = inflate(how.codec(), &bytes, len, &mut scratch).unwrap();
-                assert!(*got == *data, "{how:?} {len}");
+                let actual = decompress(how.codec(), &bytes, len, &mut scratch).unwrap();
+                assert!(*actual == *data, "{how:?} {len}");
             }
         }
     }
@@ -286,8 +286,8 @@ mod tests {
         let members = [member(b"one"), member(b""), member(b"two")].concat();
         let with_garbage = [&members[..], b"garbage after the last member"].concat();
         for broken in [&members[..members.len() - 9], &with_garbage, &[]] {
-            assert!(inflate(Codec::Gzip, broken, 100, &mut scratch).is_err());
-            assert_eq!(*inflate(Codec::Gzip, &members, 100, &mut scratch).unwrap(), *b"onetwo");
+            assert!(decompress(Codec::Gzip, broken, 100, &mut scratch).is_err());
+            assert_eq!(*decompress(Codec::Gzip, &members, 100, &mut scratch).unwrap(), *b"onetwo");
         }
     }
 
@@ -313,7 +313,7 @@ mod tests {
     fn output_is_bounded_to_the_byte() {
         for how in ALL {
             let bytes = packed(how, &noise(200_000));
-            assert_eq!(unpacked(how.codec(), &bytes, 199_999), Err(InflateError::TooLarge));
+            assert_eq!(unpacked(how.codec(), &bytes, 199_999), Err(DecompressionError::TooLarge));
             assert!(unpacked(how.codec(), &bytes, 200_000).is_ok());
         }
     }
@@ -323,8 +323,8 @@ mod tests {
         let data = vec![0; 8 << 20];
         for how in ALL.into_iter().skip(1) {
             let bytes = packed(how, &data);
-            let got = unpacked(how.codec(), &bytes, 1 << 20);
-            assert_eq!(got, Err(InflateError::TooLarge), "{how:?}");
+            let actual = unpacked(how.codec(), &bytes, 1 << 20);
+            assert_eq!(actual, Err(DecompressionError::TooLarge), "{how:?}");
         }
     }
 
@@ -333,9 +333,9 @@ mod tests {
         for how in ALL.into_iter().skip(1) {
             let bytes = packed(how, &noise(3000));
             for cut in 1..bytes.len() {
-                let got = unpacked(how.codec(), &bytes[..cut], 3000);
+                let actual = unpacked(how.codec(), &bytes[..cut], 3000);
                 // A cut between snappy blocks, or in gzip's trailing CRC, may still be read.
-                assert!(got.as_ref().map_or(true, |g| g.len() <= 3000), "{how:?} {cut}");
+                assert!(actual.as_ref().map_or(true, |g| g.len() <= 3000), "{how:?} {cut}");
             }
         }
     }
@@ -349,8 +349,8 @@ mod tests {
                 for flip in [0x01, 0x80, 0xff] {
                     let mut bad = good.clone();
                     bad[i] ^= flip;
-                    if let Ok(got) = inflate(how.codec(), &bad, 10_000, &mut scratch) {
-                        assert!(got.len() <= 10_000);
+                    if let Ok(actual) = decompress(how.codec(), &bad, 10_000, &mut scratch) {
+                        assert!(actual.len() <= 10_000);
                     }
                 }
             }
@@ -372,8 +372,8 @@ mod tests {
         // 2^31-1 bytes claimed by a block of seven.
         let raw = [0xff, 0xff, 0xff, 0xff, 0x07, 0, 0];
         let mut scratch = Scratch::default();
-        let got = inflate(Codec::Snappy, &raw, usize::MAX, &mut scratch);
-        assert!(matches!(got, Err(InflateError::Corrupt { .. })), "{got:?}");
+        let actual = decompress(Codec::Snappy, &raw, usize::MAX, &mut scratch);
+        assert!(matches!(actual, Err(DecompressionError::Corrupt { .. })), "{actual:?}");
         assert!(scratch.held_bytes() < 1 << 20);
     }
 
@@ -385,13 +385,13 @@ mod tests {
         frame.extend(&block.to_le_bytes()[..3]);
         frame.extend(b"hello");
         let mut scratch = Scratch::default();
-        let got = inflate(Codec::Zstd, &frame, 1000, &mut scratch).unwrap().into_owned();
-        assert_eq!(got, b"hello");
+        let actual = decompress(Codec::Zstd, &frame, 1000, &mut scratch).unwrap().into_owned();
+        assert_eq!(actual, b"hello");
         assert!(scratch.held_bytes() < 1 << 20);
         // The same window behind a frame that is small.
         let both = [packed(Compression::Zstd(3), b"x"), frame].concat();
-        let got = unpacked(Codec::Zstd, &both, 1000);
-        assert!(matches!(got, Err(InflateError::Corrupt { .. })), "{got:?}");
+        let actual = unpacked(Codec::Zstd, &both, 1000);
+        assert!(matches!(actual, Err(DecompressionError::Corrupt { .. })), "{actual:?}");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use lz4_flex::frame::{FrameEncoder, FrameInfo};
 use super::{
     BatchBuilder, Codec, Compression, ProduceContext, Rules, Scratch,
     batch::{self, BATCH_BODY_AT},
-    inflate, validate,
+    decompress, validate,
 };
 use crate::base::ErrorCode;
 
@@ -37,7 +37,7 @@ fn produce(codec: Codec, payload: &[u8]) -> Result<(), ErrorCode> {
 
     let context = ProduceContext { now_ms: NOW, api_version: 12 };
     let validated = validate(&bytes.into(), &Rules::default(), context, &mut Scratch::default());
-    validated.map(drop).map_err(|refusal| refusal.code)
+    validated.map(drop).map_err(|rejection| rejection.code)
 }
 
 fn lz4_with_checksums() -> Vec<u8> {
@@ -76,8 +76,8 @@ fn a_payload_that_is_truncated_anywhere_is_rejected() {
     for (codec, payload) in usual.into_iter().chain([(Codec::Lz4, lz4_with_checksums())]) {
         assert_eq!(produce(codec, &payload), Ok(()), "{codec:?}");
         for length in 0..payload.len() {
-            let got = produce(codec, &payload[..length]);
-            assert_eq!(got, Err(ErrorCode::InvalidRecord), "{codec:?}, {length} bytes");
+            let actual = produce(codec, &payload[..length]);
+            assert_eq!(actual, Err(ErrorCode::InvalidRecord), "{codec:?}, {length} bytes");
         }
     }
 }
@@ -97,7 +97,7 @@ fn framing_that_java_cannot_read_is_rejected_but_stays_readable_in_a_log() {
         assert_eq!(produce(codec, &payload), Err(ErrorCode::InvalidRecord), "{name}");
 
         let mut scratch = Scratch::default();
-        let stored = inflate(codec, &payload, 1000, &mut scratch).unwrap();
+        let stored = decompress(codec, &payload, 1000, &mut scratch).unwrap();
         assert_eq!(stored[..], payload_of(Codec::None), "{name}");
     }
 }

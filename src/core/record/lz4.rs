@@ -2,7 +2,7 @@
 //! dictionary. Owns the frame; `lz4` (the C library, twice as fast) does the blocks, and `lz4_flex` says
 //! what is wrong with one that does not fit.
 
-use super::compress::InflateError;
+use super::compress::DecompressionError;
 
 const MAGIC: u32 = 0x184D_2204;
 const VERSION_MASK: u8 = 0xc0;
@@ -28,17 +28,17 @@ pub(super) struct Frame<'a> {
     ended: bool,
 }
 
-fn corrupt(what: &'static str) -> InflateError {
-    InflateError::Corrupt { codec: "lz4", what }
+fn corrupt(what: &'static str) -> DecompressionError {
+    DecompressionError::Corrupt { codec: "lz4", what }
 }
 
-fn take<'a>(rest: &mut &'a [u8], n: usize) -> Result<&'a [u8], InflateError> {
+fn take<'a>(rest: &mut &'a [u8], n: usize) -> Result<&'a [u8], DecompressionError> {
     let (head, tail) = rest.split_at_checked(n).ok_or_else(|| corrupt("truncated frame"))?;
     *rest = tail;
     Ok(head)
 }
 
-fn take_u32(rest: &mut &[u8]) -> Result<u32, InflateError> {
+fn take_u32(rest: &mut &[u8]) -> Result<u32, DecompressionError> {
     let (head, tail) = rest.split_first_chunk::<4>().ok_or_else(|| corrupt("truncated frame"))?;
     *rest = tail;
     Ok(u32::from_le_bytes(*head))
@@ -47,7 +47,7 @@ fn take_u32(rest: &mut &[u8]) -> Result<u32, InflateError> {
 impl<'a> Frame<'a> {
     /// Reads the header. Neither the content size nor the content checksum is looked at: what
     /// comes out is bounded by the caller, and the batch has a CRC of its own.
-    pub(super) fn open(bytes: &'a [u8]) -> Result<Self, InflateError> {
+    pub(super) fn open(bytes: &'a [u8]) -> Result<Self, DecompressionError> {
         let mut rest = bytes;
         if take_u32(&mut rest)? != MAGIC {
             return Err(corrupt("not an lz4 frame"));
@@ -92,7 +92,7 @@ impl<'a> Frame<'a> {
 
     /// After [`Frame::block`] has returned 0: whether the frame is complete, has no more content, and
     /// suits the C library, which the clients use.
-    pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), InflateError> {
+    pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> Result<(), DecompressionError> {
         while !self.ended {
             if self.block(out, self.block_bytes_max)? > 0 {
                 return Err(corrupt("content follows an empty block"));
@@ -110,7 +110,11 @@ impl<'a> Frame<'a> {
 
     /// Puts the next block at the start of `out`, which grows as needed, and says how many bytes
     /// it has: 0 after the last. A block of more than `room` bytes is `TooLarge`.
-    pub(super) fn block(&mut self, out: &mut Vec<u8>, room: usize) -> Result<usize, InflateError> {
+    pub(super) fn block(
+        &mut self,
+        out: &mut Vec<u8>,
+        room: usize,
+    ) -> Result<usize, DecompressionError> {
         if self.ended {
             return Ok(0);
         }
@@ -132,7 +136,7 @@ impl<'a> Frame<'a> {
             let dst = window(out, len.min(room));
             let src = block.get(..dst.len()).unwrap_or_default();
             dst.copy_from_slice(src);
-            return if len > room { Err(InflateError::TooLarge) } else { Ok(len) };
+            return if len > room { Err(DecompressionError::TooLarge) } else { Ok(len) };
         }
         let most = len.saturating_mul(EXPANSION_MAX).min(self.block_bytes_max);
         let out = window(out, most.min(room));
@@ -146,7 +150,7 @@ impl<'a> Frame<'a> {
                 Ok(n)
             }
             Err(lz4_flex::block::DecompressError::OutputTooSmall { .. }) if room < most => {
-                Err(InflateError::TooLarge)
+                Err(DecompressionError::TooLarge)
             }
             Err(_) => Err(corrupt("cannot decompress a block")),
         }
@@ -184,8 +188,8 @@ fn xxh32(data: &[u8]) -> u32 {
     let mut h = if stripes.is_empty() {
         P5
     } else {
-        let turns = [1, 7, 12, 18];
-        acc.iter().zip(turns).fold(0u32, |h, (a, n)| h.wrapping_add(a.rotate_left(n)))
+        let rotations = [1, 7, 12, 18];
+        acc.iter().zip(rotations).fold(0u32, |h, (a, n)| h.wrapping_add(a.rotate_left(n)))
     };
     // The length counts modulo 2^32.
     let len = u32::try_from(data.len() & 0xffff_ffff).unwrap_or(u32::MAX);
@@ -222,8 +226,8 @@ mod tests {
         frame.push(xxh32(&frame[4..6]).to_be_bytes()[2]);
         frame.extend(0x7fff_ffffu32.to_le_bytes());
         let mut out = Vec::new();
-        let got = Frame::open(&frame).unwrap().block(&mut out, 1 << 20);
-        assert!(matches!(got, Err(InflateError::Corrupt { .. })), "{got:?}");
+        let actual = Frame::open(&frame).unwrap().block(&mut out, 1 << 20);
+        assert!(matches!(actual, Err(DecompressionError::Corrupt { .. })), "{actual:?}");
         assert_eq!(out.capacity(), 0);
     }
 }

@@ -12,10 +12,10 @@ pub mod bootstrap;
 pub mod builder;
 pub mod compress;
 pub mod control;
+mod decompressor;
 pub mod digest;
 #[cfg(test)]
 mod framing_test;
-mod inflater;
 mod lz4;
 pub mod records;
 pub mod retain;
@@ -24,10 +24,11 @@ pub mod validate;
 
 pub use batch::{BatchError, BatchHeader};
 pub use builder::{BatchBuilder, BatchFull};
-pub use compress::{Codec, Compression, InflateError, Scratch, inflate};
+pub use compress::{Codec, Compression, DecompressionError, Scratch, decompress};
 pub use control::{ControlType, EndTxnMarker};
 pub use digest::LogDigest;
 pub use records::{Record, RecordError, Records};
-pub use retain::{Filtered, Horizon, Left, Retainer};
-pub use rules::{ProduceContext, RecordIssue, Refusal, Rules, TimestampType};
+pub use retain::Left;
+pub(crate) use retain::{Horizon, Retainer};
+pub use rules::{BatchRejection, ProduceContext, RecordIssue, Rules, TimestampType};
 pub use validate::{Validated, validate};

@@ -1,12 +1,12 @@
 //! The records inside a batch (`DefaultRecord.java`): walked without allocation. One parser serves
-//! a slice at hand and a stream that inflates piece by piece.
+//! a slice at hand and a stream that decompresses piece by piece.
 
 use std::borrow::Cow;
 
 use super::{
     batch::{BATCH_BODY_AT, BatchHeader},
-    compress::{Codec, InflateError, Scratch, inflate},
-    inflater::Inflater,
+    compress::{Codec, DecompressionError, Scratch, decompress},
+    decompressor::Decompressor,
 };
 
 /// Why bytes are not records.
@@ -18,9 +18,9 @@ pub enum RecordError {
     /// A field has a value that no record has.
     #[error("malformed record: {0}")]
     Malformed(&'static str),
-    /// The block does not inflate.
+    /// The block does not decompress.
     #[error(transparent)]
-    Inflate(#[from] InflateError),
+    Decompress(#[from] DecompressionError),
 }
 
 /// Where a record's bytes come from.
@@ -81,22 +81,22 @@ impl Feed for SliceFeed<'_> {
     }
 }
 
-/// Records that are inflated as they are walked.
+/// Records that are decompressed as they are walked.
 pub(super) struct StreamFeed<'a, 's> {
-    inflater: Inflater<'a, 's>,
+    decompressor: Decompressor<'a, 's>,
     taken: usize,
 }
 
 impl<'a, 's> StreamFeed<'a, 's> {
-    pub(super) const fn new(inflater: Inflater<'a, 's>) -> Self {
-        Self { inflater, taken: 0 }
+    pub(super) const fn new(decompressor: Decompressor<'a, 's>) -> Self {
+        Self { decompressor, taken: 0 }
     }
 
-    pub(super) fn into_inflater(self) -> Inflater<'a, 's> {
-        self.inflater
+    pub(super) fn into_decompressor(self) -> Decompressor<'a, 's> {
+        self.decompressor
     }
 
-    /// Takes a record of which not all is inflated yet.
+    /// Takes a record of which not all is decompressed yet.
     #[inline(never)]
     fn straddling_record(&mut self) -> Result<Shape, RecordError> {
         shape(self)
@@ -106,8 +106,8 @@ impl<'a, 's> StreamFeed<'a, 's> {
 impl Feed for StreamFeed<'_, '_> {
     #[inline]
     fn byte(&mut self) -> Result<u8, RecordError> {
-        let byte = *self.inflater.fill()?.first().ok_or(RecordError::Short)?;
-        self.inflater.consume(1);
+        let byte = *self.decompressor.fill()?.first().ok_or(RecordError::Short)?;
+        self.decompressor.consume(1);
         self.taken = self.taken.wrapping_add(1);
         Ok(byte)
     }
@@ -115,11 +115,11 @@ impl Feed for StreamFeed<'_, '_> {
     fn skip(&mut self, n: usize) -> Result<(), RecordError> {
         let mut left = n;
         while left > 0 {
-            let now = self.inflater.fill()?.len().min(left);
+            let now = self.decompressor.fill()?.len().min(left);
             if now == 0 {
                 return Err(RecordError::Short);
             }
-            self.inflater.consume(now);
+            self.decompressor.consume(now);
             left = left.saturating_sub(now);
         }
         self.taken = self.taken.wrapping_add(n);
@@ -131,16 +131,16 @@ impl Feed for StreamFeed<'_, '_> {
     }
 
     fn is_at_end(&mut self) -> Result<bool, RecordError> {
-        Ok(self.inflater.fill()?.is_empty())
+        Ok(self.decompressor.fill()?.is_empty())
     }
 
-    /// Most records lie as a whole in what is inflated at a time, where walking them is cheap.
+    /// Most records lie as a whole in what is decompressed at a time, where walking them is cheap.
     #[inline]
     fn record(&mut self) -> Result<Shape, RecordError> {
-        let mut whole = SliceFeed { rest: self.inflater.at_hand(), taken: self.taken };
+        let mut whole = SliceFeed { rest: self.decompressor.at_hand(), taken: self.taken };
         let Ok(found) = shape(&mut whole) else { return self.straddling_record() };
         let end = whole.taken;
-        self.inflater.consume(end.wrapping_sub(self.taken));
+        self.decompressor.consume(end.wrapping_sub(self.taken));
         self.taken = end;
         Ok(found)
     }
@@ -321,7 +321,7 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// The `count` records of `section`, which is what follows a batch's header, inflated.
+    /// The `count` records of `section`, which is what follows a batch's header, decompressed.
     #[must_use]
     pub const fn new(section: &'a [u8], count: i32) -> Self {
         Self { section, feed: SliceFeed::new(section), left: count }
@@ -348,10 +348,10 @@ impl<'a> Iterator for Records<'a> {
 }
 
 /// The records section of the batch `batch`, whose header is `header`: lent if it is not
-/// compressed, else inflated to at most `limit` bytes.
+/// compressed, else decompressed to at most `limit` bytes.
 ///
 /// # Errors
-/// `Short` if `batch` is not whole, `Inflate`.
+/// `Short` if `batch` is not whole, `Decompress`.
 pub fn section<'a>(
     header: &BatchHeader,
     batch: &'a [u8],
@@ -359,7 +359,7 @@ pub fn section<'a>(
     scratch: &mut Scratch,
 ) -> Result<Cow<'a, [u8]>, RecordError> {
     let bytes = batch.get(BATCH_BODY_AT..header.size).ok_or(RecordError::Short)?;
-    Ok(inflate(Codec::from_id(header.codec())?, bytes, limit, scratch)?)
+    Ok(decompress(Codec::from_id(header.codec())?, bytes, limit, scratch)?)
 }
 
 /// The size of `value` as a zigzag varint, in bytes.
@@ -395,8 +395,8 @@ mod tests {
 
     #[test]
     fn a_record_is_lent_from_its_bytes() {
-        let got: Vec<_> = Records::new(&PLAIN, 1).collect::<Result<_, _>>().unwrap();
-        let [r] = got[..] else { panic!("{got:?}") };
+        let actual: Vec<_> = Records::new(&PLAIN, 1).collect::<Result<_, _>>().unwrap();
+        let [r] = actual[..] else { panic!("{actual:?}") };
         assert_eq!((r.key, r.value, r.headers_count), (None, Some(&b"v"[..]), 1));
         assert_eq!(r.headers().collect::<Vec<_>>(), [(&b"h"[..], Some(&b"x"[..]))]);
     }

@@ -15,7 +15,7 @@ use crate::base::{limits::BATCH_HEADER_BYTES, varint::write_zigzag};
 pub enum Left {
     /// Every record, and the header as it is: the batch is to be copied. Nothing was written.
     Whole,
-    /// A batch written anew.
+    /// A rewritten batch.
     Rewritten,
     /// No record. Nothing was written.
     Nothing,
@@ -23,7 +23,7 @@ pub enum Left {
 
 /// What a pass over a batch found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Filtered {
+pub(crate) struct Filtered {
     /// What is left.
     pub left: Left,
     /// Records looked at.
@@ -34,7 +34,7 @@ pub struct Filtered {
 
 /// When what is deleted by a tombstone or marker may itself go (KIP-534).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Horizon {
+pub(crate) struct Horizon {
     /// The delete horizon, in milliseconds, that a batch gets which keeps a tombstone and has none.
     pub at_ms: i64,
     /// It gets one though it keeps no tombstone: the marker of a transaction that is gone.
@@ -52,7 +52,7 @@ struct Span {
 
 /// Writes batches with fewer records, with buffers reused from batch to batch.
 #[derive(Debug, Default)]
-pub struct Retainer {
+pub(crate) struct Retainer {
     spans: Vec<Span>,
     section: Vec<u8>,
     scratch: Scratch,
@@ -60,12 +60,12 @@ pub struct Retainer {
 
 impl Retainer {
     /// Lets `keep` look at every record of `batch`, whose header is `header` and of which at most
-    /// `limit` bytes may come out of a codec. A batch written anew is appended to `out`, compressed
+    /// `limit` bytes may come out of a codec. A rewritten batch is appended to `out`, compressed
     /// by the same codec.
     ///
     /// # Errors
     /// If the records cannot be read, or are not all there is. `out` is as it was.
-    pub fn filter(
+    pub(crate) fn filter(
         &mut self,
         header: &BatchHeader,
         batch: &[u8],
@@ -92,13 +92,13 @@ impl Retainer {
             return Err(RecordError::Malformed("trailing bytes after the last record"));
         }
         let kept = u32::try_from(spans.len()).unwrap_or(u32::MAX);
-        let answer = |left| Ok(Filtered { left, read, kept });
-        let Some(first) = spans.first() else { return answer(Left::Nothing) };
+        let respond = |left| Ok(Filtered { left, read, kept });
+        let Some(first) = spans.first() else { return respond(Left::Nothing) };
         let known = header.delete_horizon_ms();
         let new = (tombstones || horizon.marker).then_some(horizon.at_ms.max(0));
         let wanted = known.or(new);
         if kept == read && wanted == known {
-            return answer(Left::Whole);
+            return respond(Left::Whole);
         }
         let time = |delta: i64| header.base_timestamp.saturating_add(delta);
         let mut new = *header;
@@ -125,14 +125,15 @@ impl Retainer {
             });
             out.extend_from_slice(&recompress(&new, Compression::of(codec), buffer));
         }
-        answer(Left::Rewritten)
+        respond(Left::Rewritten)
     }
 
-    /// Lets `each` look at the records of `batch` until it says false. Tells whether it never did.
+    /// Lets `each` look at the records of `batch` until it says false. Returns whether it never
+    /// did.
     ///
     /// # Errors
     /// As [`Retainer::filter`].
-    pub fn walk(
+    pub(crate) fn walk(
         &mut self,
         header: &BatchHeader,
         batch: &[u8],
@@ -151,7 +152,7 @@ impl Retainer {
     }
 }
 
-/// The records of `spans`, with timestamps counted anew by `delta`.
+/// The records of `spans`, with timestamps recomputed by `delta`.
 fn put_records(out: &mut Vec<u8>, bytes: &[u8], spans: &[Span], delta: &dyn Fn(i64) -> i64) {
     for span in spans {
         let rest = bytes.get(span.rest..span.end).unwrap_or_default();
@@ -167,7 +168,7 @@ fn put_records(out: &mut Vec<u8>, bytes: &[u8], spans: &[Span], delta: &dyn Fn(i
 /// The bare header of a batch of which no record is left but which must be remembered: its offsets,
 /// its producer, its sequences, its largest timestamp (`DefaultRecordBatch.writeEmptyHeader`).
 #[must_use]
-pub fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
+pub(crate) fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
     let kept = LOG_APPEND_TIME | batch::TRANSACTIONAL | batch::CONTROL;
     let new = BatchHeader {
         size: BATCH_HEADER_BYTES,

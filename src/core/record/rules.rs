@@ -1,8 +1,8 @@
-//! What a topic asks of a batch, and how its refusal is told. Synchronous.
+//! What a topic requires of a batch, and how a rejection is reported. Synchronous.
 
 use super::{
     batch::BatchError,
-    compress::{Compression, InflateError},
+    compress::{Compression, DecompressionError},
     records::RecordError,
 };
 use crate::base::ErrorCode;
@@ -16,7 +16,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// What a topic asks of a batch.
+/// What a topic requires of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
     /// `max.message.bytes`: the size of a batch in bytes, compressed.
@@ -31,23 +31,23 @@ pub struct Rules {
     pub compacted: bool,
     /// `compression.type` with its level; `None` is `producer`.
     pub compression: Option<Compression>,
-    /// Bytes that the records of a batch may have once inflated.
-    pub inflated_bytes_max: usize,
+    /// Bytes that the records of a batch may have once decompressed.
+    pub decompressed_bytes_max: usize,
     /// `max.decompressed.message.bytes`: bytes that each of them may have.
     pub record_bytes_max: usize,
 }
 
 impl Rules {
-    /// The bound on inflated bytes for reading a stored batch: the most that any topic admits,
+    /// The bound on decompressed bytes for reading a stored batch: the most that any topic admits,
     /// since `max.message.bytes` may have been lowered after the batch was accepted.
-    pub const STORED_INFLATED_BYTES_MAX: usize = 1 << 30;
+    pub const STORED_DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
-    /// The bound on inflated bytes for a topic of this batch size: a hundred times as much, within
-    /// 64 MiB and 1 GiB. A compressed batch is walked in pieces, so this bounds time more than
-    /// memory.
+    /// The bound on decompressed bytes for a topic of this batch size: a hundred times as much,
+    /// within 64 MiB and 1 GiB. A compressed batch is walked in pieces, so this bounds time more
+    /// than memory.
     #[must_use]
-    pub fn inflated_bytes_for(batch_bytes_max: usize) -> usize {
-        batch_bytes_max.saturating_mul(100).clamp(64 << 20, Self::STORED_INFLATED_BYTES_MAX)
+    pub fn decompressed_bytes_for(batch_bytes_max: usize) -> usize {
+        batch_bytes_max.saturating_mul(100).clamp(64 << 20, Self::STORED_DECOMPRESSED_BYTES_MAX)
     }
 }
 
@@ -61,7 +61,7 @@ impl Default for Rules {
             timestamp_after_max_ms: 3_600_000,
             compacted: false,
             compression: None,
-            inflated_bytes_max: Self::inflated_bytes_for(1_048_588),
+            decompressed_bytes_max: Self::decompressed_bytes_for(1_048_588),
             record_bytes_max: usize::MAX,
         }
     }
@@ -85,10 +85,10 @@ pub struct RecordIssue {
     pub message: String,
 }
 
-/// Why a batch is not appended, as the Produce response tells it.
+/// Why a batch is not appended, as the Produce response reports it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {message}", code.name())]
-pub struct Refusal {
+pub struct BatchRejection {
     /// The partition's error.
     pub code: ErrorCode,
     /// The partition's error message.
@@ -97,7 +97,7 @@ pub struct Refusal {
     pub issues: Vec<RecordIssue>,
 }
 
-impl Refusal {
+impl BatchRejection {
     pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), issues: Vec::new() }
     }
@@ -107,7 +107,7 @@ impl Refusal {
     }
 }
 
-impl From<BatchError> for Refusal {
+impl From<BatchError> for BatchRejection {
     fn from(e: BatchError) -> Self {
         let code = match e {
             // The formats before this one are refused, others never were any.
@@ -120,21 +120,21 @@ impl From<BatchError> for Refusal {
     }
 }
 
-impl From<RecordError> for Refusal {
+impl From<RecordError> for BatchRejection {
     fn from(e: RecordError) -> Self {
         match e {
-            RecordError::Inflate(e) => e.into(),
+            RecordError::Decompress(e) => e.into(),
             RecordError::Short | RecordError::Malformed(_) => Self::invalid(e.to_string()),
         }
     }
 }
 
-impl From<InflateError> for Refusal {
-    fn from(e: InflateError) -> Self {
+impl From<DecompressionError> for BatchRejection {
+    fn from(e: DecompressionError) -> Self {
         let code = match e {
-            InflateError::TooLarge => ErrorCode::MessageTooLarge,
-            InflateError::Corrupt { .. } => ErrorCode::InvalidRecord,
-            InflateError::UnknownCodec(_) => ErrorCode::UnsupportedCompressionType,
+            DecompressionError::TooLarge => ErrorCode::MessageTooLarge,
+            DecompressionError::Corrupt { .. } => ErrorCode::InvalidRecord,
+            DecompressionError::UnknownCodec(_) => ErrorCode::UnsupportedCompressionType,
         };
         Self::new(code, e.to_string())
     }

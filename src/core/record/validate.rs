@@ -3,8 +3,8 @@
 //! type, the largest timestamp, the codec, offset deltas that do not count up from 0. Synchronous.
 //!
 //! A batch that needs no rewriting keeps the buffer it came in, and no record is copied. Where
-//! Kafka fails with a code that says nothing (a block that does not inflate), the refusal here is
-//! INVALID_RECORD; what would inflate beyond the bound is MESSAGE_TOO_LARGE, on which a Java
+//! Kafka fails with a code that says nothing (a block that does not decompress), the error here is
+//! INVALID_RECORD; what would decompress beyond the bound is MESSAGE_TOO_LARGE, on which a Java
 //! producer splits the batch.
 
 use bytes::{Bytes, BytesMut};
@@ -12,16 +12,16 @@ use bytes::{Bytes, BytesMut};
 use super::{
     batch::{self, BATCH_BODY_AT, BatchError, BatchHeader},
     builder::{BatchBuilder, recompress},
-    compress::{Codec, Compression, Scratch, inflate},
-    inflater::Inflater,
+    compress::{Codec, Compression, Scratch, decompress},
+    decompressor::Decompressor,
     records::{Feed, Records, SliceFeed, StreamFeed},
-    rules::{ProduceContext, RecordIssue, Refusal, Rules, TimestampType},
+    rules::{BatchRejection, ProduceContext, RecordIssue, Rules, TimestampType},
 };
 use crate::base::ErrorCode;
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
-/// Records whose errors are told to the client; the batch is refused as a whole in any case.
+/// Records whose errors are reported to the client; the batch is rejected as a whole in any case.
 const ISSUES_MAX: usize = 100;
 /// The first version of Produce that may carry zstd (KIP-110).
 const ZSTD_SINCE_VERSION: i16 = 7;
@@ -75,14 +75,14 @@ impl Validated {
 /// append.
 ///
 /// # Errors
-/// The refusal to answer with: INVALID_RECORD, CORRUPT_MESSAGE, MESSAGE_TOO_LARGE,
+/// The rejection to return: INVALID_RECORD, CORRUPT_MESSAGE, MESSAGE_TOO_LARGE,
 /// INVALID_TIMESTAMP, UNSUPPORTED_COMPRESSION_TYPE.
 pub fn validate(
     records: &Bytes,
     rules: &Rules,
     context: ProduceContext,
     scratch: &mut Scratch,
-) -> Result<Validated, Refusal> {
+) -> Result<Validated, BatchRejection> {
     let header = sole_batch(records)?;
     let codec = Codec::from_id(header.codec())?;
     check_batch(&header, codec, rules, context)?;
@@ -101,15 +101,15 @@ pub fn validate(
         return rewritten(bytes, &walk, target, rules, context);
     }
     if how.is_none() {
-        let inflater = Inflater::open(codec, bytes, rules.inflated_bytes_max, scratch)?;
-        let mut feed = StreamFeed::new(inflater);
+        let decompressor = Decompressor::open(codec, bytes, rules.decompressed_bytes_max, scratch)?;
+        let mut feed = StreamFeed::new(decompressor);
         walk.run(&mut feed)?;
-        feed.into_inflater().check_framing()?;
+        feed.into_decompressor().check_framing()?;
         if walk.in_order {
             return Ok(restamped(records, header, rules, context, walk.max_timestamp));
         }
     }
-    let section = inflate(codec, bytes, rules.inflated_bytes_max, scratch)?;
+    let section = decompress(codec, bytes, rules.decompressed_bytes_max, scratch)?;
     if how.is_some() {
         walk.run(&mut SliceFeed::new(&section))?;
     }
@@ -118,29 +118,29 @@ pub fn validate(
 }
 
 /// The header of the one batch that `records` is.
-fn sole_batch(records: &[u8]) -> Result<BatchHeader, Refusal> {
+fn sole_batch(records: &[u8]) -> Result<BatchHeader, BatchRejection> {
     if records.is_empty() {
-        return Err(Refusal::invalid("no record batch found; expected exactly one"));
+        return Err(BatchRejection::invalid("no record batch found; expected exactly one"));
     }
     let header = BatchHeader::read(records)?;
     match records.len().checked_sub(header.size) {
         Some(0) => Ok(header),
         None => Err(BatchError::Truncated { have: records.len(), need: header.size }.into()),
-        Some(more) => Err(Refusal::invalid(format!(
+        Some(more) => Err(BatchRejection::invalid(format!(
             "{more} trailing bytes after the first record batch; expected exactly one batch"
         ))),
     }
 }
 
-/// What can be told before the CRC.
+/// What can be checked before the CRC.
 fn check_batch(
     header: &BatchHeader,
     codec: Codec,
     rules: &Rules,
     context: ProduceContext,
-) -> Result<(), Refusal> {
+) -> Result<(), BatchRejection> {
     if codec == Codec::Zstd && context.api_version < ZSTD_SINCE_VERSION {
-        return Err(Refusal::new(
+        return Err(BatchRejection::new(
             ErrorCode::UnsupportedCompressionType,
             format!(
                 "zstd requires Produce version 7 or later, but the request has version {}",
@@ -149,7 +149,7 @@ fn check_batch(
         ));
     }
     if header.base_offset != 0 {
-        return Err(Refusal::invalid(format!(
+        return Err(BatchRejection::invalid(format!(
             "the base offset of a produced batch must be 0, but is {}",
             header.base_offset
         )));
@@ -157,36 +157,36 @@ fn check_batch(
     check_size(header.size, rules)
 }
 
-fn check_size(size: usize, rules: &Rules) -> Result<(), Refusal> {
+fn check_size(size: usize, rules: &Rules) -> Result<(), BatchRejection> {
     let max = rules.batch_bytes_max;
     if size <= max {
         return Ok(());
     }
     let message =
         format!("the record batch is {size} bytes, which exceeds max.message.bytes ({max})");
-    Err(Refusal::new(ErrorCode::MessageTooLarge, message))
+    Err(BatchRejection::new(ErrorCode::MessageTooLarge, message))
 }
 
 /// What the header says about its records and its producer.
-fn check_fields(h: &BatchHeader) -> Result<(), Refusal> {
+fn check_fields(h: &BatchHeader) -> Result<(), BatchRejection> {
     let from_offsets = i64::from(h.last_offset_delta).saturating_add(1);
     if h.records_count <= 0 || from_offsets != i64::from(h.records_count) {
-        return Err(Refusal::invalid(format!(
+        return Err(BatchRejection::invalid(format!(
             "inconsistent batch: record count {} does not match last offset delta {}",
             h.records_count, h.last_offset_delta
         )));
     }
     if h.is_control() {
-        return Err(Refusal::invalid("clients are not allowed to write control records"));
+        return Err(BatchRejection::invalid("clients are not allowed to write control records"));
     }
     if h.has_producer_id() && (h.base_sequence < 0 || h.producer_epoch < 0) {
-        return Err(Refusal::invalid(format!(
+        return Err(BatchRejection::invalid(format!(
             "producer {} has an invalid epoch or sequence number: epoch {}, sequence {}",
             h.producer_id, h.producer_epoch, h.base_sequence
         )));
     }
     if h.is_transactional() && !h.has_producer_id() {
-        return Err(Refusal::invalid("a transactional batch requires a producer ID"));
+        return Err(BatchRejection::invalid("a transactional batch requires a producer ID"));
     }
     Ok(())
 }
@@ -225,12 +225,12 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn run(&mut self, feed: &mut impl Feed) -> Result<(), Refusal> {
+    fn run(&mut self, feed: &mut impl Feed) -> Result<(), BatchRejection> {
         let (base, stamped) = (self.header.base_timestamp, self.header.is_log_append_time());
         for index in 0..self.header.records_count {
             let record = feed.record()?;
             if record.size > self.record_bytes_max {
-                return Err(Refusal::invalid(format!(
+                return Err(BatchRejection::invalid(format!(
                     "record {index} is {} bytes after decompression, which exceeds \
                      max.decompressed.message.bytes ({})",
                     record.size, self.record_bytes_max
@@ -253,7 +253,9 @@ impl<'a> Walk<'a> {
             }
         }
         if !feed.is_at_end()? {
-            return Err(Refusal::invalid("the batch has more records than its header declares"));
+            return Err(BatchRejection::invalid(
+                "the batch has more records than its header declares",
+            ));
         }
         self.verdict()
     }
@@ -290,7 +292,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn verdict(&mut self) -> Result<(), Refusal> {
+    fn verdict(&mut self) -> Result<(), BatchRejection> {
         if self.issues.is_empty() {
             return Ok(());
         }
@@ -302,7 +304,7 @@ impl<'a> Walk<'a> {
             let text = format!("the batch was rejected: {n} of its records have no key");
             (ErrorCode::InvalidRecord, text)
         };
-        Err(Refusal { code, message, issues: std::mem::take(&mut self.issues) })
+        Err(BatchRejection { code, message, issues: std::mem::take(&mut self.issues) })
     }
 }
 
@@ -336,7 +338,7 @@ fn rewritten(
     how: Compression,
     rules: &Rules,
     context: ProduceContext,
-) -> Result<Validated, Refusal> {
+) -> Result<Validated, BatchRejection> {
     let by_broker = rules.timestamp_type == TimestampType::LogAppendTime;
     let mut header = *walk.header;
     header.attributes &= !batch::LOG_APPEND_TIME;
@@ -356,7 +358,7 @@ fn rewritten(
 }
 
 /// The records of `section` with offset deltas 0, 1, 2, …
-fn renumbered(h: &BatchHeader, how: Compression, section: &[u8]) -> Result<Bytes, Refusal> {
+fn renumbered(h: &BatchHeader, how: Compression, section: &[u8]) -> Result<Bytes, BatchRejection> {
     let mut builder = BatchBuilder::new(how);
     if h.has_producer_id() {
         builder = builder.producer(h.producer_id, h.producer_epoch, h.base_sequence);
@@ -375,7 +377,7 @@ fn renumbered(h: &BatchHeader, how: Compression, section: &[u8]) -> Result<Bytes
         let timestamp = h.base_timestamp.wrapping_add(r.timestamp_delta);
         builder
             .append(timestamp, r.key, r.value, &headers)
-            .map_err(|e| Refusal::new(ErrorCode::MessageTooLarge, e.to_string()))?;
+            .map_err(|e| BatchRejection::new(ErrorCode::MessageTooLarge, e.to_string()))?;
     }
     Ok(builder.finish())
 }
@@ -388,7 +390,7 @@ mod tests {
     const CONTEXT: ProduceContext = ProduceContext { now_ms: NOW, api_version: 12 };
     const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-    fn check(batch: &Bytes, rules: &Rules) -> Result<Validated, Refusal> {
+    fn check(batch: &Bytes, rules: &Rules) -> Result<Validated, BatchRejection> {
         validate(batch, rules, CONTEXT, &mut Scratch::default())
     }
 
@@ -416,9 +418,9 @@ mod tests {
     fn a_good_batch_keeps_its_buffer() {
         for codec in CODECS {
             let batch = batch_of(codec, &[NOW, NOW - 5]);
-            let got = check(&batch, &Rules::default()).unwrap();
-            assert_eq!(got.batch.as_ptr(), batch.as_ptr(), "{codec:?}");
-            assert_eq!((got.max_timestamp, got.records_count), (NOW, 2));
+            let actual = check(&batch, &Rules::default()).unwrap();
+            assert_eq!(actual.batch.as_ptr(), batch.as_ptr(), "{codec:?}");
+            assert_eq!((actual.max_timestamp, actual.records_count), (NOW, 2));
         }
     }
 
@@ -461,17 +463,17 @@ mod tests {
         assert_eq!(code(b"", &rules), E::InvalidRecord);
         let zstd = batch_of(Codec::Zstd, &[NOW]);
         let old = ProduceContext { api_version: 6, ..CONTEXT };
-        let got = validate(&zstd, &rules, old, &mut Scratch::default()).unwrap_err();
-        assert_eq!(got.code, E::UnsupportedCompressionType);
+        let actual = validate(&zstd, &rules, old, &mut Scratch::default()).unwrap_err();
+        assert_eq!(actual.code, E::UnsupportedCompressionType);
     }
 
     #[test]
     fn records_at_fault_are_named() {
         for codec in CODECS {
             let batch = batch_of(codec, &[NOW, NOW + 3_600_001, NOW, -1]);
-            let got = check(&batch, &Rules::default()).unwrap_err();
-            assert_eq!(got.code, ErrorCode::InvalidTimestamp);
-            assert_eq!(got.issues.iter().map(|i| i.batch_index).collect::<Vec<_>>(), [1]);
+            let actual = check(&batch, &Rules::default()).unwrap_err();
+            assert_eq!(actual.code, ErrorCode::InvalidTimestamp);
+            assert_eq!(actual.issues.iter().map(|i| i.batch_index).collect::<Vec<_>>(), [1]);
             let near = Rules { timestamp_before_max_ms: 10, ..Rules::default() };
             assert_eq!(code(&batch_of(codec, &[NOW - 11]), &near), ErrorCode::InvalidTimestamp);
             assert_eq!(code(&batch_of(codec, &[i64::MIN]), &near), ErrorCode::InvalidTimestamp);
@@ -482,10 +484,10 @@ mod tests {
                 b.append(NOW, None, Some(b"v"), &[]).unwrap();
             }
             let compacted = Rules { compacted: true, ..Rules::default() };
-            let got = check(&b.finish(), &compacted).unwrap_err();
-            assert_eq!((got.code, got.issues.len()), (ErrorCode::InvalidRecord, ISSUES_MAX));
-            assert_eq!(got.issues[0].batch_index, 1);
-            assert!(got.message.contains("500"), "{}", got.message);
+            let actual = check(&b.finish(), &compacted).unwrap_err();
+            assert_eq!((actual.code, actual.issues.len()), (ErrorCode::InvalidRecord, ISSUES_MAX));
+            assert_eq!(actual.issues[0].batch_index, 1);
+            assert!(actual.message.contains("500"), "{}", actual.message);
         }
     }
 
@@ -494,13 +496,13 @@ mod tests {
         let rules = Rules { timestamp_type: TimestampType::LogAppendTime, ..Rules::default() };
         for codec in CODECS {
             let batch = batch_of(codec, &[5, NOW * 2]);
-            let got = check(&batch, &rules).unwrap();
-            batch::check_crc(&got.header, &got.batch).unwrap();
-            assert!(got.header.is_log_append_time());
-            assert_eq!((got.max_timestamp, got.header.base_timestamp), (NOW, 5));
-            assert_eq!(code(&got.batch, &rules), ErrorCode::InvalidTimestamp);
+            let actual = check(&batch, &rules).unwrap();
+            batch::check_crc(&actual.header, &actual.batch).unwrap();
+            assert!(actual.header.is_log_append_time());
+            assert_eq!((actual.max_timestamp, actual.header.base_timestamp), (NOW, 5));
+            assert_eq!(code(&actual.batch, &rules), ErrorCode::InvalidTimestamp);
             // Under CreateTime the flag goes away, as in Kafka.
-            let plain = check(&got.batch, &Rules::default());
+            let plain = check(&actual.batch, &Rules::default());
             assert_eq!(plain.unwrap().header.max_timestamp, NOW);
         }
     }
@@ -520,13 +522,13 @@ mod tests {
             for to in CODECS {
                 let rules = Rules { compression: Some(Compression::of(to)), ..Rules::default() };
                 let batch = batch_of(from, &[NOW; 40]);
-                let got = check(&batch, &rules).unwrap();
-                assert_eq!(got.header.codec(), to.id());
-                batch::check_crc(&got.header, &got.batch).unwrap();
-                assert_eq!(got.batch.as_ptr() == batch.as_ptr(), from == to);
+                let actual = check(&batch, &rules).unwrap();
+                assert_eq!(actual.header.codec(), to.id());
+                batch::check_crc(&actual.header, &actual.batch).unwrap();
+                assert_eq!(actual.batch.as_ptr() == batch.as_ptr(), from == to);
                 let back = Rules { compression: Some(Compression::None), ..Rules::default() };
                 assert_eq!(
-                    check(&got.batch, &back).unwrap().batch,
+                    check(&actual.batch, &back).unwrap().batch,
                     batch_of(Codec::None, &[NOW; 40])
                 );
             }
@@ -548,14 +550,14 @@ mod tests {
             let odd = edited(&good, |b| b[second + 3] = 0);
             let header = BatchHeader::read(&odd).unwrap();
             let odd = recompress(&header, Compression::of(codec), &odd[61..]);
-            let got = check(&odd, &Rules::default()).unwrap();
-            assert_eq!(got.batch, batch_of(codec, &[NOW, NOW]), "{codec:?}");
+            let actual = check(&odd, &Rules::default()).unwrap();
+            assert_eq!(actual.batch, batch_of(codec, &[NOW, NOW]), "{codec:?}");
         }
     }
 
     #[test]
     fn bombs_are_too_large_and_rubbish_is_invalid() {
-        let rules = Rules { inflated_bytes_max: 100_000, ..Rules::default() };
+        let rules = Rules { decompressed_bytes_max: 100_000, ..Rules::default() };
         for codec in CODECS.into_iter().skip(1) {
             let mut b = BatchBuilder::new(Compression::of(codec));
             b.append(NOW, None, Some(&vec![0; 200_000]), &[]).unwrap();

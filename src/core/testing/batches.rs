@@ -1,4 +1,4 @@
-//! Record batches for tests of rooms that do not look at records.
+//! Record batches for tests of modules that do not look at records.
 
 use crate::record::batch::crc32c;
 

@@ -7,7 +7,7 @@ use crate::base::{
     ports::{Clock, Entropy},
 };
 
-/// A clock that stands still until told otherwise.
+/// A clock that stands still until it is moved.
 #[derive(Debug)]
 pub struct SimClock(Mutex<Now>);
 

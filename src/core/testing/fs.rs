@@ -152,7 +152,7 @@ impl SimFs {
     }
 
     /// What `kill -9` at the moment that [`SimFs::keep_after`] named would have left; `None` if
-    /// there were fewer changes. [`SimFs::crash`] of it tells of a power cut at that moment.
+    /// there were fewer changes. [`SimFs::crash`] of it simulates a power cut at that moment.
     #[must_use]
     pub fn kept(&self) -> Option<Self> {
         let mut state = self.state();
@@ -196,7 +196,8 @@ impl SimFs {
     }
 
     /// What files that are written to from now on say about when.
-    pub fn set_time_ms(&self, ms: i64) {
+    #[cfg(test)]
+    pub(crate) fn set_time_ms(&self, ms: i64) {
         self.state().now_ms = ms;
     }
 
@@ -431,7 +432,7 @@ impl Volume for SimVolume {
     fn sync(&self) -> io::Result<()> {
         let mut state = self.fs.state();
         if state.faults.iter().any(|f| f.op == Op::Sync) {
-            // Only the file that is struck tells which it is.
+            // Only the file that is affected reports which it is.
             return Err(io::ErrorKind::Other.into());
         }
         state.nodes.iter_mut().for_each(|node| node.sync(true));

@@ -55,7 +55,7 @@ pub enum EncodeError {
     /// The version lies outside the schema's range.
     #[error("unsupported version {0} for this API")]
     UnsupportedVersion(i16),
-    /// Bytes in memory were asked for, but a run of a file is part of the message.
+    /// Bytes in memory were requested, but a run of a file is part of the message.
     #[error("part of the message is in a file, not in memory")]
     FileBacked,
 }
@@ -224,7 +224,7 @@ impl Writer {
         Self::default()
     }
 
-    /// A writer with room for `bytes` bytes.
+    /// A writer with capacity for `bytes` bytes.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { buf: BytesMut::with_capacity(bytes), ..Self::default() }

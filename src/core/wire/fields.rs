@@ -238,7 +238,7 @@ impl<T: Field> Nullable for Vec<T> {
         let enclosing = r.long_name_bytes;
         let left = r.copied_bytes_left.checked_sub(n.saturating_mul(enclosing));
         r.copied_bytes_left = left.ok_or(DecodeError::TooMany)?;
-        // An element can be larger in memory than in the frame: at first no more room than the
+        // An element can be larger in memory than in the frame: at first no more space than the
         // frame itself takes, or a page, then the vector's own doubling as elements prove to be there.
         let justified = r.remaining().max(4096).checked_div(size_of::<T>()).unwrap_or_default();
         let mut out = Self::with_capacity(n.min(justified.max(1)));

@@ -178,7 +178,7 @@ impl ApiKey {
 
     /// Whether `version` is flexible (KIP-482), be it known or yet to come.
     #[must_use]
-    pub fn is_flexible(self, version: i16) -> bool {
+    pub(crate) fn is_flexible(self, version: i16) -> bool {
         self.first_flexible().is_some_and(|first| version >= first)
     }
 
@@ -189,7 +189,7 @@ impl ApiKey {
     }
 
     /// The version of the response header: 1 with tagged fields, 0 without. ApiVersions always
-    /// answers with 0, so that a client that guessed too high a version can read the answer.
+    /// uses 0, so that a client that guessed too high a version can read the response.
     #[must_use]
     pub fn response_header_version(self, version: i16) -> i16 {
         i16::from(self != Self::ApiVersions && self.is_flexible(version))
@@ -202,7 +202,7 @@ impl std::fmt::Display for ApiKey {
     }
 }
 
-/// The number of the API that `request` asks for; -1 if it is too short to tell.
+/// The number of the API that `request` calls; -1 if it is too short to tell.
 #[must_use]
 pub fn api_key_of(request: &[u8]) -> i16 {
     request.first_chunk().map_or(-1, |bytes| i16::from_be_bytes(*bytes))
@@ -215,7 +215,7 @@ pub struct RequestHeader {
     pub api_key: i16,
     /// The version of the API, served or not.
     pub version: i16,
-    /// What the client matches the answer by.
+    /// What the client matches the response by.
     pub correlation_id: i32,
     /// The client's name for itself.
     pub client_id: Option<String>,
@@ -231,7 +231,7 @@ impl RequestHeader {
 
 /// Reads a request header and leaves `r` at the body. Works for every number and version, so that
 /// the caller decides: an unknown API or version closes the connection, but for an unknown version
-/// of ApiVersions, which is answered in version 0.
+/// of ApiVersions, which gets a response in version 0.
 ///
 /// # Errors
 /// As the bytes are wrong.
@@ -255,7 +255,7 @@ pub fn decode_request_header(r: &mut Reader<'_>) -> Result<RequestHeader, Decode
 /// A request frame, with the length in front.
 ///
 /// # Errors
-/// `UnsupportedVersion`, or `TooLong` if a field has no room in its length prefix.
+/// `UnsupportedVersion`, or `TooLong` if a field overflows its length prefix.
 pub fn encode_request<M: Request>(
     correlation_id: i32,
     client_id: Option<&str>,
@@ -280,7 +280,7 @@ pub fn encode_request<M: Request>(
 ///
 /// # Errors
 /// As the bytes are wrong.
-pub fn decode_response_header(
+pub(crate) fn decode_response_header(
     r: &mut Reader<'_>,
     api: ApiKey,
     version: i16,
@@ -296,7 +296,7 @@ pub fn decode_response_header(
 /// pieces of their own.
 ///
 /// # Errors
-/// `UnsupportedVersion`, or `TooLong` if a field has no room in its length prefix.
+/// `UnsupportedVersion`, or `TooLong` if a field overflows its length prefix.
 pub fn encode_response<M: Message>(
     correlation_id: i32,
     response: &M,

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! messages! {
-//!     /// What it asks.
+//!     /// The request.
 //!     request FooRequest(Foo) => FooResponse {
 //!         topic: String;                               // in every version
 //!         epoch: i32 = 9.., default -1;                // from version 9; -1 where absent
@@ -12,7 +12,7 @@
 //!     }
 //!     /// A part of it.
 //!     part FooTopic { … }
-//!     /// What is answered.
+//!     /// The response.
 //!     response FooResponse(Foo) { … }
 //! }
 //! ```
@@ -69,7 +69,7 @@ pub trait Message: Field + Default + Clone + PartialEq + std::fmt::Debug {
 
 /// A request body.
 pub trait Request: Message {
-    /// What answers it.
+    /// Its response.
     type Response: Message;
 }
 

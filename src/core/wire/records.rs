@@ -33,7 +33,7 @@ pub enum Records {
 }
 
 impl Records {
-    /// Present but without a byte: what Fetch answers where it has nothing to give.
+    /// Present but without a byte: what Fetch returns where it has nothing to give.
     pub const EMPTY: Self = Self::Bytes(Bytes::new());
 
     /// Batches that lie in files.
@@ -190,8 +190,10 @@ mod tests {
                 }
             }
             let sent = Bytes::from(sent).slice(4..);
-            let (_, got) = frame::decode_response::<FetchResponse>(&sent, version).unwrap();
-            let [first, rest @ ..] = &got.responses[0].partitions[..] else { panic!("{got:?}") };
+            let (_, actual) = frame::decode_response::<FetchResponse>(&sent, version).unwrap();
+            let [first, rest @ ..] = &actual.responses[0].partitions[..] else {
+                panic!("{actual:?}")
+            };
             assert_eq!(first.records, Records::Bytes(Bytes::from(vec![0; 307])));
             assert!(rest.iter().map(|p| &p.records).eq(&all[1..]));
         }
@@ -203,8 +205,8 @@ mod tests {
         let message = response(vec![Records::Null, Records::EMPTY]);
         let bytes = message.to_bytes(4).unwrap();
         assert!(bytes.ends_with(&[0, 0, 0, 0]), "an empty list of bytes");
-        let got = FetchResponse::decode(&mut Reader::new(&bytes), 4).unwrap();
-        assert_eq!(got.responses[0].partitions[0].records, Records::Null);
-        assert_eq!(got.responses[0].partitions[1].records, Records::EMPTY);
+        let actual = FetchResponse::decode(&mut Reader::new(&bytes), 4).unwrap();
+        assert_eq!(actual.responses[0].partitions[0].records, Records::Null);
+        assert_eq!(actual.responses[0].partitions[1].records, Records::EMPTY);
     }
 }

@@ -1,5 +1,5 @@
 //! VltavaSync, an API that Kafka does not have: whether a replica is a safe copy, as
-//! `replica/partition/safe_copy` defines it. ISRs and high watermarks cannot tell.
+//! `replica/partition/safe_copy` defines it. ISRs and high watermarks do not show it.
 
 use crate::base::{ErrorCode, Uuid};
 

@@ -113,7 +113,7 @@ messages! {
         percent: i8;
     }
 
-    /// What only a broker can tell `vltava doctor`.
+    /// What only a broker can report to `vltava doctor`.
     part NodeReport {
         /// Empty from a version before 0.5.0, which has checked nothing.
         version: String;

@@ -13,7 +13,7 @@ pub mod action {
     pub const PROBE: i8 = 1;
     /// Passes a part of a backup to the controller.
     pub const RESTORE: i8 = 2;
-    /// Makes this cluster the bucket's owner. Ask again until the response says that it is.
+    /// Makes this cluster the bucket's owner. Retry until the response says that it is.
     pub const CLAIM: i8 = 3;
     /// Rebuilds the lists of the partitions of a topic that the broker leads. Without a topic it
     /// lists the topics in the bucket.

@@ -28,7 +28,7 @@ messages! {
     part PasswordGuess {
         user: String;
         mechanism: i8;
-        /// Empty in the first request, which asks for the salt.
+        /// Empty in the first request, which fetches the salt.
         stored_key: Bytes;
     }
 

@@ -183,7 +183,7 @@ impl Comparison {
         done: Result<T, AdminError>,
     ) -> Result<Option<T>, AdminError> {
         match done {
-            Err(e @ (AdminError::Refused { .. } | AdminError::Unsupported(_))) => {
+            Err(e @ (AdminError::Rejected { .. } | AdminError::Unsupported(_))) => {
                 self.differences.push(format!("{what} cannot be compared: {e}"));
                 Ok(None)
             }

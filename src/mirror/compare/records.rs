@@ -136,7 +136,7 @@ impl Auditor {
         extent: &Extent,
         deadline: Instant,
     ) -> Result<Result<Digest, Verdict>, AdminError> {
-        let corrupt = |e| AdminError::Refused {
+        let corrupt = |e| AdminError::Rejected {
             code: ErrorCode::CorruptMessage,
             message: Some(format!("{tp}: {e}")),
         };

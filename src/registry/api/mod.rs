@@ -93,7 +93,7 @@ impl<'a> Call<'a> {
                 let counter = self.store.may_lack_ids(self.lineage).then(|| self.counter("", 0));
                 Ok(Outcome { records: counter.into_iter().collect(), ..Outcome::default() })
             }
-            // The driver knows the cluster, and answers the last two.
+            // The driver knows the cluster, and handles the last two.
             Route::Root | Route::ClusterId | Route::ServerVersion => Ok(json!({}).into()),
             Route::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
             // These four show only what the user may see.

@@ -151,7 +151,7 @@ impl<'a> Call<'a> {
 
     pub(super) fn by_id(&self, id: SchemaId, view: View) -> Decided {
         let hint = subject::qualify(self.request.value("subject"), &self.request.subject);
-        // Another registry may have given the id twice. The subject then tells which is meant.
+        // Another registry may have given the id twice. The subject then decides which is meant.
         let own = self.store.with_id(id, &hint).next().filter(|version| version.subject == hint);
         // A deserializer names no context, so its subject finds one.
         let is_namesake = |version: &&Version| subject::split(&version.subject).1 == hint;

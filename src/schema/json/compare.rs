@@ -1,6 +1,6 @@
 //! Whether one JSON schema accepts all that another allows.
 //!
-//! The question is too hard in general, so what cannot be proved keyword by keyword is incompatible.
+//! The problem is too hard in general, so what cannot be proved keyword by keyword is incompatible.
 //! Two changes pass as in Confluent's registry, although validation can then fail: a new required
 //! property with a default, and a `oneOf` whose branches come to overlap. Neither passes under
 //! `not`, `if`, `contains` and similar keywords.
@@ -71,7 +71,7 @@ fn under(name: &str, problems: Problems) -> impl Iterator<Item = (String, String
     problems.into_iter().map(move |(path, why)| (format!(".{name:.100}{path:.200}"), why))
 }
 
-type Question = (bool, bool, Id, Data);
+type ComparisonKey = (bool, bool, Id, Data);
 
 struct Comparison<'a> {
     reader: &'a Schema,
@@ -82,10 +82,10 @@ struct Comparison<'a> {
     is_lenient: bool,
     budget: &'a mut Budget,
     depth: usize,
-    /// An open question has no problems yet, which ends the recursion.
-    known: BTreeMap<Question, Problems>,
-    /// The questions without problems. Each may rest on an earlier one that is still open.
-    order: Vec<Question>,
+    /// An open comparison has no problems yet, which ends the recursion.
+    known: BTreeMap<ComparisonKey, Problems>,
+    /// The comparisons without problems. Each may rest on an earlier one that is still open.
+    order: Vec<ComparisonKey>,
 }
 
 impl<'a> Comparison<'a> {
@@ -99,13 +99,13 @@ impl<'a> Comparison<'a> {
         if id == ANY || data.types == 0 {
             return Ok(Vec::new());
         }
-        let question = (self.is_swapped, self.is_exact, id, data.clone());
+        let comparison = (self.is_swapped, self.is_exact, id, data.clone());
         let earlier = self.order.len();
-        if let Some(known) = self.known.get(&question) {
+        if let Some(known) = self.known.get(&comparison) {
             return Ok(known.clone());
         }
-        self.known.insert(question.clone(), Vec::new());
-        self.order.push(question.clone());
+        self.known.insert(comparison.clone(), Vec::new());
+        self.order.push(comparison.clone());
         self.depth = descend(self.depth, COMPARED_DEPTH_MAX)?;
         let mut problems = self.by_cases(id, &data)?;
         self.depth -= 1;
@@ -113,8 +113,8 @@ impl<'a> Comparison<'a> {
             self.budget.spend(problems.len())?;
             problems.dedup();
             problems.truncate(PROBLEMS_MAX);
-            self.order.drain(earlier..).for_each(|question| _ = self.known.remove(&question));
-            self.known.insert(question, problems.clone());
+            self.order.drain(earlier..).for_each(|comparison| _ = self.known.remove(&comparison));
+            self.known.insert(comparison, problems.clone());
         }
         Ok(problems)
     }

@@ -1,6 +1,6 @@
 //! The search in JSON: comparisons of fields, joined by `and` and `or`.
 //!
-//! A query that is misread finds nothing, and that looks like an answer. So whatever is not clearly
+//! A query that is misread finds nothing, and that looks like a result. So whatever is not clearly
 //! one of its forms is an error, and so is a comparison that fits no value of its field. JSON has no
 //! declared types, and enums gain and lose symbols, so only the records can show that:
 //! [`Evidence`] collects it.

@@ -21,7 +21,7 @@ use crate::{
     base::{ErrorCode, Principal},
     metadata::acls::{CLUSTER, Operation, ResourceKind},
     output::{self, fail, note},
-    security::authorizer::{Asker, Authorizer, Decision, for_member},
+    security::authorizer::{Authorizer, Decision, Requester, for_member},
 };
 
 /// The keys of brokers that count besides rules.
@@ -51,18 +51,18 @@ pub struct Arguments {
     servers: Servers,
 }
 
-/// What is asked for.
-type Wish = (Operation, ResourceKind, String);
+/// The requested access.
+type AccessRequest = (Operation, ResourceKind, String);
 
 /// Runs the tool.
 pub fn run(arguments: Arguments) -> ExitCode {
-    let wish = match wish(&arguments.operation, &arguments.resource) {
-        Ok(wish) => wish,
+    let access = match parse_access(&arguments.operation, &arguments.resource) {
+        Ok(access) => access,
         Err(why) => return fail(&why),
     };
     let known = arguments.servers.admin(None).and_then(|mut admin| admin::run(known(&mut admin)));
     let decision = match known {
-        Ok(Some((authorizer, rules))) => decide(&arguments, &wish, &authorizer, &rules),
+        Ok(Some((authorizer, rules))) => decide(&arguments, &access, &authorizer, &rules),
         Ok(None) => {
             return show(
                 &arguments,
@@ -90,7 +90,7 @@ fn show(a: &Arguments, is_allowed: bool, why: &str) -> ExitCode {
 }
 
 /// The operation and the resource of that name.
-fn wish(operation: &str, resource: &str) -> Result<Wish, String> {
+fn parse_access(operation: &str, resource: &str) -> Result<AccessRequest, String> {
     let (kind, name) = resource.split_once(':').unwrap_or((resource, ""));
     let found = rules::kind(kind).ok_or_else(|| {
         format!(
@@ -139,15 +139,15 @@ async fn known(admin: &mut Admin) -> Result<Option<(Authorizer, Rules)>, AdminEr
 
 fn decide(
     a: &Arguments,
-    (operation, kind, name): &Wish,
+    (operation, kind, name): &AccessRequest,
     authorizer: &Authorizer,
     rules: &Rules,
 ) -> Result<Decision, String> {
     let host = a.host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)).to_canonical();
     let groups = a.member_of.iter().map(String::as_str).collect();
     let authorizer = for_member(&Arc::new(authorizer.clone()), &a.principal, &groups);
-    let asker = Asker { principal: &a.principal, host };
-    Ok(authorizer.decide(&rules::acls(rules)?, asker, *operation, *kind, name))
+    let requester = Requester { principal: &a.principal, host };
+    Ok(authorizer.decide(&rules::acls(rules)?, requester, *operation, *kind, name))
 }
 
 #[cfg(test)]
@@ -167,7 +167,7 @@ mod tests {
             ("Describe_Configs", "GROUP:g", (DescribeConfigs, ResourceKind::Group, "g")),
             ("Alter", "cluster", (Alter, ResourceKind::Cluster, CLUSTER)),
         ] {
-            let (operation, kind, name) = wish(operation, resource).unwrap();
+            let (operation, kind, name) = parse_access(operation, resource).unwrap();
             assert_eq!((operation, kind, &*name), meant, "{resource}");
         }
         for (operation, resource, why) in [
@@ -176,8 +176,8 @@ mod tests {
             ("Write", "group:g", "GROUP only supports the operations READ, DELETE"),
             ("Alter", "cluster:other", "the cluster resource takes no name"),
         ] {
-            let told = wish(operation, resource).unwrap_err();
-            assert!(told.contains(why), "{told}");
+            let error = parse_access(operation, resource).unwrap_err();
+            assert!(error.contains(why), "{error}");
         }
     }
 
@@ -193,11 +193,11 @@ mod tests {
             (on(4), entry("User:alice", "10.0.0.0/8", 2)),
         ]);
         let authorizer = Authorizer::new("User:root;Group:ops", false);
-        let told = |words: &str| {
+        let describe = |words: &str| {
             let words = std::iter::once("tool").chain(words.split(' '));
             let a = Arguments::try_parse_from(words).unwrap();
-            let wish = wish(&a.operation, &a.resource).unwrap();
-            let Decision { allowed, why } = decide(&a, &wish, &authorizer, &rules).unwrap();
+            let access = parse_access(&a.operation, &a.resource).unwrap();
+            let Decision { allowed, why } = decide(&a, &access, &authorizer, &rules).unwrap();
             (allowed, why.to_string())
         };
         for (words, allowed, why) in [
@@ -208,7 +208,7 @@ mod tests {
             ("User:bob Read topic:x --member-of ops", true, "SuperUser"),
             ("User:root Read topic:x", true, "SuperUser"),
         ] {
-            let found = told(words);
+            let found = describe(words);
             assert!(found.0 == allowed && found.1.contains(why), "{words}: {found:?}");
         }
     }

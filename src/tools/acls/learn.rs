@@ -1,4 +1,4 @@
-//! `vltava acl learn`: the rules that allow what a node's log says was asked for.
+//! `vltava acl learn`: the ACLs that allow what a node's log says was requested.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use crate::{
     base::Principal,
     metadata::acls::{Operation, PatternKind, Permission, ResourceKind, WILDCARD},
     output::{self, fail, note, print},
-    security::authorizer::{Asker, Authorizer},
+    security::authorizer::{Authorizer, Requester},
 };
 
 /// The one option for a resource that takes no name.
@@ -92,7 +92,7 @@ struct Seen {
 impl Seen {
     /// Lines that are about something else are passed over.
     fn take_in(&mut self, line: &str) {
-        let Some((principal, operation, resource, why)) = asked(line) else { return };
+        let Some((principal, operation, resource, why)) = parse_audit_line(line) else { return };
         if why.starts_with("SuperUser") {
             return;
         }
@@ -112,7 +112,7 @@ impl Seen {
 }
 
 /// Who wanted to do what, and why they might or might not (`StandardAuthorizerData.buildAuditMessage`).
-fn asked(line: &str) -> Option<(Principal, Operation, Resource, &str)> {
+fn parse_audit_line(line: &str) -> Option<(Principal, Operation, Resource, &str)> {
     let (_, line) = line.split_once("Principal = ")?;
     let decided = [" is Allowed operation = ", " is Denied operation = "];
     // A user whose name looks like the rest of the line must not have a rule proposed for another.
@@ -195,11 +195,11 @@ fn is_implied(wanted: &Rules, resource: &Resource, entry: &Entry) -> Result<bool
     let others: Rules = wanted.iter().filter(|(at, _)| about(at)).map(own).collect();
     let (acls, authorizer) = (rules::acls(&others)?, Authorizer::new("", false));
     let principal: Principal = entry.principal.parse().map_err(|e| format!("{e}"))?;
-    let asker = Asker { principal: &principal, host: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
+    let requester = Requester { principal: &principal, host: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
     // Who may write to some topic may be an idempotent producer.
     let writes = operation == Operation::IdempotentWrite
-        && authorizer.may_to_any(&acls, asker, Operation::Write, ResourceKind::Topic);
-    Ok(writes || authorizer.decide(&acls, asker, operation, kind, &resource.name).allowed)
+        && authorizer.may_to_any(&acls, requester, Operation::Write, ResourceKind::Topic);
+    Ok(writes || authorizer.decide(&acls, requester, operation, kind, &resource.name).allowed)
 }
 
 /// The option of `kafka-acls` that names a resource.

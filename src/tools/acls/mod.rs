@@ -102,7 +102,7 @@ pub struct Arguments {
 enum Failure {
     /// The options do not fit together.
     Usage(String),
-    /// Told on standard output, as by Kafka's tool.
+    /// Printed on standard output, as by Kafka's tool.
     Other(String),
 }
 
@@ -211,7 +211,7 @@ fn carry_out(a: &Arguments, out: &mut String) -> Result<Rules, Failure> {
     }
     if !a.force {
         for (resource, entries) in std::mem::take(&mut wanted) {
-            if is_confirmed(&question(&resource, &entries), a.json)? {
+            if is_confirmed(&removal_prompt(&resource, &entries), a.json)? {
                 wanted.insert(resource, entries);
             }
         }
@@ -259,25 +259,25 @@ fn listed(rules: &Rules) -> String {
     rules.iter().map(text).collect()
 }
 
-/// Whether the user answers `y`. A question beside JSON is no part of it.
-fn is_confirmed(question: &str, as_json: bool) -> Result<bool, Failure> {
+/// Whether the user answers `y`. A prompt beside JSON is no part of it.
+fn is_confirmed(prompt: &str, as_json: bool) -> Result<bool, Failure> {
     if as_json {
-        note(question);
+        note(prompt);
     } else {
-        _ = print(&format!("{question}\n"));
+        _ = print(&format!("{prompt}\n"));
     }
-    let mut answer = String::new();
-    match io::stdin().read_line(&mut answer) {
+    let mut response = String::new();
+    match io::stdin().read_line(&mut response) {
         Ok(0) => Err(Failure::Other(
             "no confirmation on standard input; use --force to remove without prompting".to_owned(),
         )),
-        Ok(_) => Ok(answer.trim().eq_ignore_ascii_case("y")),
+        Ok(_) => Ok(response.trim().eq_ignore_ascii_case("y")),
         Err(e) => Err(Failure::Other(format!("standard input: {e}"))),
     }
 }
 
-/// What somebody is asked before rules are removed.
-fn question(resource: &Resource, entries: &BTreeSet<Entry>) -> String {
+/// The prompt before ACLs are removed.
+fn removal_prompt(resource: &Resource, entries: &BTreeSet<Entry>) -> String {
     if entries.is_empty() {
         return format!(
             "Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)"

@@ -242,8 +242,8 @@ mod tests {
             ),
             ("--list --resource-pattern-type odd", "expected one of ANY|MATCH|LITERAL|PREFIXED"),
         ] {
-            let told = of(bad).unwrap_err();
-            assert!(told.contains(why), "{bad}: {told}");
+            let error = of(bad).unwrap_err();
+            assert!(error.contains(why), "{bad}: {error}");
         }
     }
 }

@@ -70,7 +70,7 @@ pub(super) async fn validate(admin: &mut Admin, steps: &[Step]) -> Result<Vec<St
     let (mut done, mut errors, mut progress) = (0, Vec::new(), Progress::new(true));
     let mut cluster_wide = Vec::new();
     while let Some(step) = steps.get(done) {
-        progress.tell(|| bar("validating", done, steps.len()));
+        progress.show(|| bar("validating", done, steps.len()));
         let results = match &step.action {
             // New defaults are judged together with the new policies.
             Action::Admin(Change::Configs { kind, name, changes }) if name.is_empty() => {
@@ -147,7 +147,7 @@ pub(super) async fn make(
 ) -> Result<(), String> {
     let (mut done, mut progress) = (0, Progress::new(true));
     while let Some(step) = steps.get(done) {
-        progress.tell(|| bar("applying", done, steps.len()));
+        progress.show(|| bar("applying", done, steps.len()));
         let results = match &step.action {
             Action::Admin(_) => within_quota(admin, &admin_batch(&steps[done..])).await,
             Action::Replicas { factor, .. } => {
@@ -194,7 +194,7 @@ fn is_repeated(change: &Change, error: &AdminError) -> bool {
     )
 }
 
-/// Sends again what a controller mutation quota has held back.
+/// Sends again what a controller mutation quota has throttled.
 async fn within_quota(
     admin: &mut Admin,
     batch: &[&Change],
@@ -247,7 +247,7 @@ async fn find_silent_broker(
         probes.spawn(async move {
             let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
             let steps = client.steps();
-            let response = Box::pin(client.ask_node(&address, &request));
+            let response = Box::pin(client.call_node(&address, &request));
             let responds = matches!(steps.within(RESPONSE_WITHIN, response).await, Ok(Ok(_)));
             (id, address, responds.then_some(client))
         });
@@ -269,7 +269,7 @@ async fn replicate(
     shrinks: bool,
     progress: &mut Progress,
 ) -> Result<(), AdminError> {
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         if shrinks {
             await_settled_brokers(admin).await?;
@@ -279,14 +279,15 @@ async fn replicate(
             return Ok(());
         }
         let waiting = "the balancer's moves, which `vltava balance status` shows".to_owned();
-        for why in
-            std::iter::once(waiting).chain(started.blockers).filter(|why| told.insert(why.clone()))
+        for why in std::iter::once(waiting)
+            .chain(started.blockers)
+            .filter(|why| reported.insert(why.clone()))
         {
             note(&format!("waiting: {why}"));
         }
         let (deadline, mut most) = (Instant::now() + REPEAT, 1);
         while Instant::now() < deadline {
-            progress.tell(|| {
+            progress.show(|| {
                 format!(
                     "{} partitions do not have {} replicas yet",
                     started.moves_left, request.node

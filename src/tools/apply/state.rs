@@ -105,7 +105,7 @@ fn needs(what: &'static str) -> impl Fn(AdminError) -> AdminError {
     move |error| match error.code() {
         Some(
             code @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed),
-        ) => AdminError::Refused {
+        ) => AdminError::Rejected {
             code,
             message: Some(format!("Authorization failed: reading {what}.")),
         },
@@ -181,7 +181,7 @@ impl State {
             include_cluster_authorized_operations: true,
             ..Default::default()
         };
-        let cluster = admin.ask(&request, |r| r.error_code).await?;
+        let cluster = admin.call(&request, |r| r.error_code).await?;
         AdminError::check(cluster.error_code, cluster.error_message)?;
         Ok(Self {
             id: cluster.cluster_id,
@@ -202,10 +202,10 @@ impl State {
             include_topic_authorized_operations: true,
             ..Default::default()
         };
-        let all = admin.ask(&request, |r| r.error_code).await?;
+        let all = admin.call(&request, |r| r.error_code).await?;
         AdminError::check(all.error_code, None)?;
         let moves =
-            admin.ask(&ListPartitionReassignmentsRequest::default(), |r| r.error_code).await?;
+            admin.call(&ListPartitionReassignmentsRequest::default(), |r| r.error_code).await?;
         AdminError::check(moves.error_code, moves.error_message)
             .or_else(|e| if is_denied(&e) { Ok(()) } else { Err(e) })?;
         let moves: BTreeMap<_, _> = moves
@@ -318,7 +318,7 @@ impl State {
             Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => {}
             Err(e) => return Err(denied(e)),
         }
-        let quotas = admin.ask(&DescribeClientQuotasRequest::default(), |r| r.error_code).await?;
+        let quotas = admin.call(&DescribeClientQuotasRequest::default(), |r| r.error_code).await?;
         AdminError::check(quotas.error_code, quotas.error_message).map_err(&denied)?;
         for entry in quotas.entries.into_iter().flatten() {
             self.quotas.insert(
@@ -362,7 +362,7 @@ impl State {
                 ..Default::default()
             });
             let mut request = PasswordsRequest { guesses: guesses.collect() };
-            let salts = admin.ask(&request, |r| r.error_code).await?.results;
+            let salts = admin.call(&request, |r| r.error_code).await?.results;
             for ((guess, known), ((_, mechanism), password, stored)) in
                 request.guesses.iter_mut().zip(salts).zip(&*chunk)
             {
@@ -377,7 +377,7 @@ impl State {
                         .stored_key
                         .into();
             }
-            let response = admin.ask(&request, |r| r.error_code).await?;
+            let response = admin.call(&request, |r| r.error_code).await?;
             AdminError::check(response.error_code, None)?;
             chunk
                 .iter_mut()
@@ -388,7 +388,7 @@ impl State {
     }
 }
 
-/// Apache Kafka tells only by an authentication, and only if this listener has the mechanism.
+/// Apache Kafka reveals it only in an authentication, and only if this listener has the mechanism.
 async fn authenticates(
     admin: &Admin,
     (user, mechanism): &Credential,
@@ -409,7 +409,7 @@ async fn authenticates(
         Err(AdminError::NotLetIn { class: "SaslAuthentication", .. }) => {
             // The listener also rejects the right password if it does not enable the mechanism.
             let request = SaslHandshakeRequest { mechanism: mechanism.name().to_owned() };
-            let response = client(None).ask(&request, |_| ErrorCode::None).await.ok()?;
+            let response = client(None).call(&request, |_| ErrorCode::None).await.ok()?;
             (response.error_code == ErrorCode::None).then_some(false)
         }
         Err(_) => None,

@@ -248,12 +248,12 @@ fn unregister(
             check_deleted_topics(admin, broker_id).await?;
         }
         let request = UnregisterBrokerRequest { broker_id };
-        Ok((topics, admin.ask(&request, |r| r.error_code).await))
+        Ok((topics, admin.call(&request, |r| r.error_code).await))
     });
-    let (topics, answer) = topics?;
-    match answer {
-        Ok(answer) => {
-            AdminError::check(answer.error_code, answer.error_message)?;
+    let (topics, response) = topics?;
+    match response {
+        Ok(response) => {
+            AdminError::check(response.error_code, response.error_message)?;
             sole_replicas(&topics, broker_id).inspect(|warning| note(warning));
             Ok(format!("Broker {broker_id} is no longer registered.\n"))
         }
@@ -273,8 +273,8 @@ pub(super) fn unregister_controller(
     controller_id: i32,
 ) -> Result<String, AdminError> {
     let request = UnregisterControllerRequest { controller_id };
-    let answer = admin::run(admin.ask(&request, |r| r.error_code))?;
-    AdminError::check(answer.error_code, answer.error_message)?;
+    let response = admin::run(admin.call(&request, |r| r.error_code))?;
+    AdminError::check(response.error_code, response.error_message)?;
     Ok(format!("Controller {controller_id} is no longer registered.\n"))
 }
 

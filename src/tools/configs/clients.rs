@@ -1,5 +1,5 @@
 //! Users, clients and addresses: how much of a broker they may take (KIP-546), and the SCRAM credentials
-//! of users (KIP-554). [`quotas`] and [`scram`] ask for them.
+//! of users (KIP-554). [`quotas`] and [`scram`] query them.
 
 use serde_json::Value;
 
@@ -133,7 +133,7 @@ fn limit((key, value): Change) -> Result<(String, Option<f64>), String> {
     }
 }
 
-/// Controllers are not asked by Kafka's tools either.
+/// Controllers are not queried by Kafka's tools either.
 fn check_server(admin: &Admin) -> Result<(), AdminError> {
     let text = "This Admin API is not yet supported when communicating directly with the \
                 controller quorum.";

@@ -95,10 +95,10 @@ async fn read_configs(
     let of_brokers = if lists_brokers {
         let ids: BTreeSet<i32> = names.iter().filter_map(|name| name.parse().ok()).collect();
         let brokers = accept_list(admin.running_brokers(&ids).await?);
-        let ask = |id: i32, mut client: Admin| async move {
+        let send = |id: i32, mut client: Admin| async move {
             client.configs(kind, &id.to_string(), true).await
         };
-        accept_list(admin.ask_brokers(&brokers, ask).await?)
+        accept_list(admin.call_brokers(&brokers, send).await?)
     } else {
         BTreeMap::new()
     };

@@ -110,7 +110,7 @@ pub fn run(arguments: Arguments, words: &[String]) -> ExitCode {
         }
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
-            let args = told(words);
+            let args = redact(words);
             fail(&format!(
                 "Error while executing config command with args '{args}'\n{}",
                 e.with_class()
@@ -162,7 +162,7 @@ pub(crate) async fn describe_user(
 }
 
 /// The arguments as they were given, without what may hold a password.
-fn told(words: &[String]) -> String {
+fn redact(words: &[String]) -> String {
     let hidden = |word: &String| {
         let is_secret = ["password", "secret"].iter().any(|w| word.to_lowercase().contains(w));
         match word.split_once('=') {
@@ -265,8 +265,8 @@ mod tests {
                 "for every entity type",
             ),
         ] {
-            let got = checked(bad).unwrap_err();
-            assert!(got.contains(why), "{bad}: {got}");
+            let actual = checked(bad).unwrap_err();
+            assert!(actual.contains(why), "{bad}: {actual}");
         }
     }
 
@@ -274,7 +274,7 @@ mod tests {
     fn passwords_are_not_told() {
         let words =
             ["--alter", "--add-config", "SCRAM-SHA-256=[password=x]", "--add-config=password=x"];
-        let told = told(&words.map(str::to_owned));
-        assert_eq!(told, "--alter --add-config [hidden] --add-config=[hidden]");
+        let reported = redact(&words.map(str::to_owned));
+        assert_eq!(reported, "--alter --add-config [hidden] --add-config=[hidden]");
     }
 }

@@ -1,4 +1,4 @@
-//! How much of a broker clients may take: what is asked, and how it is shown.
+//! Client quotas: the requests and the output.
 
 use std::collections::BTreeMap;
 
@@ -50,10 +50,10 @@ pub(super) async fn find(admin: &mut Admin, clients: &Clients) -> Result<Vec<Quo
     };
     let components = clients.parts().map(component).collect();
     let request = DescribeClientQuotasRequest { components, strict: true };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
     let mut found = Vec::new();
-    for entry in answer.entries.unwrap_or_default() {
+    for entry in response.entries.unwrap_or_default() {
         let names = TYPES.map(|(_, kind, _)| {
             let part = entry.entity.iter().find(|e| e.entity_type == kind);
             part.map(|e| e.entity_name.clone())
@@ -116,13 +116,13 @@ pub(super) async fn alter(
         QuotaAlteration { entity: entity.collect(), ops: limits.into_iter().map(op).collect() };
     let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
     let first = |r: &_| first_error(r);
-    let answer = admin.ask(&request, first).await?;
-    for entry in answer.entries {
+    let response = admin.call(&request, first).await?;
+    for entry in response.entries {
         AdminError::check(entry.error_code, entry.error_message)?;
     }
     Ok(())
 }
 
-fn first_error(answer: &crate::wire::api::quotas::AlterClientQuotasResponse) -> ErrorCode {
-    answer.entries.first().map_or(ErrorCode::None, |entry| entry.error_code)
+fn first_error(response: &crate::wire::api::quotas::AlterClientQuotasResponse) -> ErrorCode {
+    response.entries.first().map_or(ErrorCode::None, |entry| entry.error_code)
 }

@@ -1,4 +1,4 @@
-//! SCRAM credentials of users: what is asked, and how it is shown. Passwords are hashed here and do not
+//! SCRAM credentials of users: the requests and the output. Passwords are hashed here and do not
 //! leave this process.
 
 use bytes::Bytes;
@@ -134,10 +134,10 @@ pub(super) async fn alter(
                 });
             }
         }
-        let answer = admin
-            .ask(&request, |r| r.results.first().map_or(ErrorCode::None, |r| r.error_code))
+        let response = admin
+            .call(&request, |r| r.results.first().map_or(ErrorCode::None, |r| r.error_code))
             .await?;
-        for result in answer.results {
+        for result in response.results {
             AdminError::check(result.error_code, result.error_message)?;
         }
     }
@@ -167,8 +167,8 @@ mod tests {
             ("password:secret", "of the form"),
             ("iterations=100,password=secret", "Iterations 100 is less than the minimum 4096"),
         ] {
-            let told = of(text).unwrap_err();
-            assert!(told.contains(why) && !told.contains("secret"), "{text}: {told}");
+            let error = of(text).unwrap_err();
+            assert!(error.contains(why) && !error.contains("secret"), "{text}: {error}");
         }
         for (text, is_good) in [
             ("password=secret", true),

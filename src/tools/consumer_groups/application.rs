@@ -1,4 +1,4 @@
-//! `kafka-streams-application-reset`: has an application of Kafka Streams begin anew, whose instances are a
+//! `kafka-streams-application-reset`: resets a Kafka Streams application, whose instances are a
 //! consumer group (`StreamsResetter`). `kafka-streams-groups` does so for those with `group.protocol=streams`.
 
 use std::{
@@ -214,8 +214,8 @@ async fn free_of_members(admin: &mut Admin, a: &Arguments) -> Result<(), AdminEr
         members: members.collect(),
         ..Default::default()
     };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, None)
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, None)
 }
 
 /// Resets the offsets of the topics that are read; whether all are there.

@@ -41,20 +41,20 @@ pub(super) async fn groups(admin: &mut Admin, a: &Arguments) -> Result<(), Admin
 /// Deletes one group; the inner error is what it is refused.
 ///
 /// # Errors
-/// See [`AdminError`]: nobody could be asked.
+/// See [`AdminError`]: no node was reachable.
 pub(crate) async fn delete_group(
     admin: &mut Admin,
     id: &str,
 ) -> Result<Result<(), AdminError>, AdminError> {
     let request = DeleteGroupsRequest { groups_names: vec![id.to_owned()] };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| {
         r.results.first().map_or(ErrorCode::None, |r| r.error_code)
     });
-    let code = answer.await?.results.first().map_or(ErrorCode::None, |r| r.error_code);
+    let code = response.await?.results.first().map_or(ErrorCode::None, |r| r.error_code);
     Ok(AdminError::check(code, None))
 }
 
-/// Tells which groups of this kind were deleted, and which were not.
+/// Prints which groups of this kind were deleted, and which were not.
 pub(crate) fn show_deleted(
     kind: &str,
     results: BTreeMap<String, Result<(), AdminError>>,
@@ -134,9 +134,10 @@ pub(crate) async fn delete_offsets(
             })
             .collect(),
     };
-    let answer = admin.ask_coordinator(KeyType::Group, group, &request, |r| r.error_code).await?;
-    let whole = AdminError::check(answer.error_code, None);
-    for topic in answer.topics {
+    let response =
+        admin.call_coordinator(KeyType::Group, group, &request, |r| r.error_code).await?;
+    let whole = AdminError::check(response.error_code, None);
+    for topic in response.topics {
         for p in topic.partitions {
             let tp = TopicPartition::new(topic.name.clone(), p.partition_index);
             results.insert(tp, AdminError::check(p.error_code, None));
@@ -145,11 +146,11 @@ pub(crate) async fn delete_offsets(
     if whole.is_err() {
         results.extend(partitions.into_iter().map(|tp| (tp, whole.clone())));
     }
-    tell(group, whole, results, as_json);
+    print_results(group, whole, results, as_json);
     Ok(())
 }
 
-fn tell(
+fn print_results(
     group: &str,
     whole: Result<(), AdminError>,
     results: BTreeMap<TopicPartition, Result<(), AdminError>>,

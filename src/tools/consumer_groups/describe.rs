@@ -19,7 +19,7 @@ use super::{
     Arguments, wanted,
 };
 
-/// Describes the groups that are asked for.
+/// Describes the requested groups.
 ///
 /// # Errors
 /// See [`AdminError`]: one group that is not there is enough, as in Kafka.
@@ -44,7 +44,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
             let committed = committed.remove(&id).unwrap_or_default();
             Some(offsets(&id, &group, &committed, &ends, a.verbose)).filter(|t| !t.rows.is_empty())
         };
-        let alive = tell_state(&id, &group.state);
+        let alive = print_state_note(&id, &group.state);
         // Kafka shows the head of a table of members in any case.
         let Some(table) = table.filter(|_| alive || a.members) else { continue };
         if a.json {
@@ -60,7 +60,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
 }
 
 /// Says what a reader should know of the state; whether there is anything to show.
-fn tell_state(id: &str, state: &str) -> bool {
+fn print_state_note(id: &str, state: &str) -> bool {
     match state {
         "Dead" => output::missing_group("Consumer", id),
         "Empty" => note(&format!("\nConsumer group '{id}' has no active members.")),

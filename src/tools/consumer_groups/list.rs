@@ -1,4 +1,4 @@
-//! `--list`: the groups, with their types and states if those are asked for.
+//! `--list`: the groups, with their types and states if those are requested.
 
 use super::{
     super::{

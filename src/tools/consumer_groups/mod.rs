@@ -93,12 +93,12 @@ pub fn run(arguments: Arguments) -> ExitCode {
         Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
-            // Where Java waits for an answer's future, the exception's name is part of the text.
+            // Where Java waits for a response's future, the exception's name is part of the text.
             let why = if arguments.reset_offsets { e.to_string() } else { e.with_class() };
             error(&format!("Executing consumer group command failed due to {why}"));
-            // A group that does not exist is an answer to --describe, and scripts poll for it.
-            let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
-            ExitCode::from(u8::from(!is_answer || output::is_strict()))
+            // A group that does not exist is a result of --describe, and scripts poll for it.
+            let is_expected = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
+            ExitCode::from(u8::from(!is_expected || output::is_strict()))
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::{
 /// Partitions that are read at a time.
 const AT_A_TIME: usize = 100;
 const PARTITION_BYTES: usize = 1 << 20;
-/// For records that a quota or tiered storage holds back.
+/// For records that a quota or tiered storage delays.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How far a log is read, and up to where it will be.

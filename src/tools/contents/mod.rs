@@ -18,7 +18,7 @@ use crate::{
     base::ErrorCode,
     metadata::{
         ConfigResource, ResourceType,
-        listing::Thing,
+        listing::Resource,
         quotas::{EntityKind, Limit, QuotaEntity},
     },
     wire::api::{configs::DescribeConfigsResourceResult as Setting, metadata::MetadataResponse},
@@ -28,7 +28,7 @@ use crate::{
 const OURS: &str = "vltava.";
 /// Starts a line that names a kind of lines which an old Kafka has no API for.
 pub const UNLISTED: &str = "unlisted ";
-/// Topics whose settings are asked for at a time.
+/// Topics whose settings are requested at a time.
 const TOPICS: usize = 500;
 
 /// What the cluster at `servers` has, a sorted line for each thing. Reads every record that it had at the
@@ -50,7 +50,7 @@ async fn list(admin: &mut Admin) -> Result<Vec<String>, AdminError> {
     let mut lines = logs::list(admin, &known).await?;
     for topic in &known.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        lines.push(Thing::Topic(name, topic.topic_id, topic.partitions.len()).to_string());
+        lines.push(Resource::Topic(name, topic.topic_id, topic.partitions.len()).to_string());
     }
     settings(admin, &known, &mut lines).await?;
     let (users, quotas) = (scram::find(admin, &[]).await, mirror::quotas(admin).await);
@@ -59,35 +59,35 @@ async fn list(admin: &mut Admin) -> Result<Vec<String>, AdminError> {
             lines.push(format!("{UNLISTED}{kind}"));
         }
     }
-    for user in told(users)?.unwrap_or_default() {
+    for user in if_supported(users)?.unwrap_or_default() {
         for (mechanism, iterations) in scram::credentials(&user) {
             let iterations = u32::try_from(iterations).unwrap_or_default();
-            lines.push(Thing::User(&user.user, mechanism, iterations).to_string());
+            lines.push(Resource::User(&user.user, mechanism, iterations).to_string());
         }
     }
     let mut found = rules::Rules::new();
-    if told(acls::describe(admin, None, &mut found).await)?.is_some() {
+    if if_supported(acls::describe(admin, None, &mut found).await)?.is_some() {
         let acls = rules::acls(&found).map_err(AdminError::Usage)?;
-        lines.extend(acls.iter().map(|(_, acl)| Thing::Acl(acl).to_string()));
+        lines.extend(acls.iter().map(|(_, acl)| Resource::Acl(acl).to_string()));
     }
-    for ((clients, key), limit) in told(quotas)?.unwrap_or_default() {
+    for ((clients, key), limit) in if_supported(quotas)?.unwrap_or_default() {
         let part = |(kind, name): (String, Option<String>)| {
             Some((EntityKind::from_name(&kind)?, name.map(Into::into)))
         };
         let entity: QuotaEntity = clients.into_iter().filter_map(part).collect();
-        lines.push(Thing::Quota(&entity, &key, Limit(limit)).to_string());
+        lines.push(Resource::Quota(&entity, &key, Limit(limit)).to_string());
     }
-    for token in told(delegation_tokens::find(admin, None).await)?.unwrap_or_default() {
+    for token in if_supported(delegation_tokens::find(admin, None).await)?.unwrap_or_default() {
         let owner = delegation_tokens::owner(&token);
-        lines.push(Thing::Token(&token.token_id, &owner).to_string());
+        lines.push(Resource::Token(&token.token_id, &owner).to_string());
     }
     lines.sort_unstable();
     Ok(lines)
 }
 
 /// `None` where the cluster has no such thing, or does not know of it yet.
-fn told<T>(answer: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
-    match answer {
+fn if_supported<T>(response: Result<T, AdminError>) -> Result<Option<T>, AdminError> {
+    match response {
         Ok(found) => Ok(Some(found)),
         Err(AdminError::Unsupported(_)) => Ok(None),
         Err(e) => match e.code() {
@@ -113,7 +113,7 @@ async fn settings(
             values.iter().filter(|v| own == Some(v.config_source) && !v.name.starts_with(OURS));
         lines.extend(set.map(|v| {
             let value = v.value.as_deref().unwrap_or_default();
-            Thing::Setting(&resource, &v.name, value).to_string()
+            Resource::Setting(&resource, &v.name, value).to_string()
         }));
     };
     let topics: Vec<String> = known.topics.iter().filter_map(|t| t.name.clone()).collect();
@@ -131,7 +131,7 @@ async fn settings(
     for (kind, of) in
         [(Kind::ClientMetrics, ResourceType::ClientMetrics), (Kind::Group, ResourceType::Group)]
     {
-        for name in told(admin.config_resources(kind).await)?.unwrap_or_default() {
+        for name in if_supported(admin.config_resources(kind).await)?.unwrap_or_default() {
             add(kind, of, &name, &admin.configs(kind, &name, false).await?);
         }
     }

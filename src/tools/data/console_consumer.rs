@@ -314,7 +314,7 @@ async fn read(
                 return formatted;
             }
         }
-        progress.tell(|| format!("{} messages", shown.count));
+        progress.show(|| format!("{} messages", shown.count));
         idle = Idle::new(plan.timeout);
     }
     Ok(())
@@ -326,7 +326,7 @@ pub(super) struct Shown {
     pub(super) screen: Screen,
 }
 
-/// Shows the records of a partition, as many as are asked for, and moves `next` past them.
+/// Shows the records of a partition, as many as are requested, and moves `next` past them.
 fn show(
     part: &Part,
     plan: &Plan,
@@ -414,8 +414,8 @@ mod tests {
             ),
             ("--topic t --formatter com.example.Mine", "com.example.Mine"),
         ] {
-            let got = prepared(bad).unwrap_err();
-            assert!(got.contains(why), "{bad}: {got}");
+            let actual = prepared(bad).unwrap_err();
+            assert!(actual.contains(why), "{bad}: {actual}");
         }
     }
 }

@@ -178,12 +178,12 @@ fn prepare(a: Arguments) -> Result<(Reader, Properties), String> {
     Ok((Reader { lines, key: encoder(Part::Key)?, value: encoder(Part::Value)? }, all))
 }
 
-/// What is told of a record that fails: the sizes of its key and value.
+/// What is logged for a record that fails: the sizes of its key and value.
 #[derive(Debug)]
 struct Sent {
     key: Option<usize>,
     value: Option<usize>,
-    /// Whoever waits for it, and tells of it then.
+    /// Whoever waits for it, and reports it then.
     waits: Option<oneshot::Sender<Result<(), ClientError>>>,
 }
 
@@ -237,12 +237,12 @@ async fn send_lines(
     producer: &mut Producer<Sent>,
 ) -> Result<(), String> {
     let mut input = Input::new();
-    let asks = io::stdin().is_terminal() && io::stdout().is_terminal();
+    let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
     let (mut count, mut progress) = (0_u64, Progress::new(!io::stdin().is_terminal()));
     loop {
-        progress.tell(|| format!("{count} messages"));
+        progress.show(|| format!("{count} messages"));
         count += 1;
-        if asks {
+        if is_interactive {
             _ = print(">");
         }
         let Some(line) = input.line().await.map_err(|e| format!("standard input: {e}"))? else {
@@ -257,18 +257,18 @@ async fn send_lines(
         let value = line.value.map(|text| reader.value.encode(text)).transpose();
         let value = value.map_err(|why| format!("the value in line {count}: {why}"))?;
         let (key, value) = (key.as_deref(), value.as_deref());
-        let (waits, answer) = if sync { Some(oneshot::channel()).unzip() } else { (None, None) };
+        let (waits, response) = if sync { Some(oneshot::channel()).unzip() } else { (None, None) };
         let size = |part: Option<&[u8]>| part.map(<[u8]>::len);
         let sent = Sent { key: size(key), value: size(value), waits };
         let record = Outgoing { key, value, headers: &line.headers, ..Outgoing::default() };
-        match (producer.send(topic, record, sent).await, answer) {
+        match (producer.send(topic, record, sent).await, response) {
             (Err((e, _)), Some(_)) => return Err(e.to_string()),
             // The next one is tried all the same, as in Kafka.
             (Err((e, sent)), None) => sent.failed(topic, &e),
             (Ok(()), None) => {}
-            (Ok(()), Some(answer)) => {
-                let answer = answer.await.map_err(|e| e.to_string())?;
-                answer.map_err(|e| e.to_string())?;
+            (Ok(()), Some(response)) => {
+                let response = response.await.map_err(|e| e.to_string())?;
+                response.map_err(|e| e.to_string())?;
             }
         }
     }

@@ -175,7 +175,7 @@ async fn read(
     Ok(())
 }
 
-/// Shows acquired records, as many as are asked for. The others are released at the end.
+/// Shows acquired records, as many as are requested. The others are released at the end.
 fn show(
     acquired: &Acquired,
     plan: &Plan,

@@ -97,7 +97,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// How many records are asked for.
+    /// How many records are requested.
     pub(super) fn records(&self) -> u64 {
         self.num_records.or(self.messages).unwrap_or_default()
     }
@@ -271,8 +271,8 @@ async fn consume(
     let timeout = i64::try_from(a.run.timeout).unwrap_or(i64::MAX);
     let (mut all, mut reported) = (Volume::default(), Volume::default());
     let mut now = now_ms();
-    let (mut last_report, mut heard) = (now, now);
-    while all.records < a.run.records() && now - heard <= timeout {
+    let (mut last_report, mut last_contact) = (now, now);
+    while all.records < a.run.records() && now - last_contact <= timeout {
         let event = consumer.poll(Duration::from_millis(100)).await.map_err(|e| e.to_string())?;
         now = now_ms();
         match event {
@@ -281,7 +281,7 @@ async fn consume(
                 let missing = a.run.records() - all.records;
                 let end = all.records.saturating_add(missing.div_ceil(poll).saturating_mul(poll));
                 count(consumer, &parts, &mut all, end)?;
-                heard = now;
+                last_contact = now;
             }
             Event::Assigned(partitions) => joins.assigned(partitions, now),
             Event::Revoked(partitions) => joins.revoked(&partitions, now),

@@ -1,4 +1,5 @@
-//! Times in the form that `--date-format` asks for (`java.text.SimpleDateFormat`), in UTC. Uses nothing.
+//! Times in the form that `--date-format` specifies (`java.text.SimpleDateFormat`), in UTC. Uses
+//! nothing.
 //!
 //! Not `jiff`'s formatting, which reads `strftime` patterns: these must be Java's.
 

@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn other_sizes_and_classes_are_told() {
-        let told = read("LongDeserializer", b"1234").unwrap_err().to_string();
-        assert_eq!(told, "Size of data received by LongDeserializer is not 8");
+        let error = read("LongDeserializer", b"1234").unwrap_err().to_string();
+        assert_eq!(error, "Size of data received by LongDeserializer is not 8");
         assert_eq!(Deserializer::of("io.confluent.kafka.serializers.KafkaAvroDeserializer"), None);
     }
 }

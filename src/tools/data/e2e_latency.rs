@@ -108,7 +108,7 @@ pub(crate) fn named(words: &[String]) -> Result<Vec<String>, String> {
 }
 
 async fn measure(a: &Arguments, mut all: Properties) -> Result<(), String> {
-    let told = |e: ClientError| e.to_string();
+    let describe = |e: ClientError| e.to_string();
     for (key, value) in [
         ("bootstrap.servers", a.bootstrap_server.as_str()),
         ("acks", a.producer_acks.as_str()),
@@ -119,21 +119,21 @@ async fn measure(a: &Arguments, mut all: Properties) -> Result<(), String> {
     ] {
         all.insert(key.to_owned(), value.to_owned());
     }
-    let mut consumer = Consumer::new(&all).map_err(told)?;
+    let mut consumer = Consumer::new(&all).map_err(describe)?;
     let (acknowledge, mut acknowledged) = mpsc::unbounded_channel();
     let listener = move |delivery: Delivery<'_>, _: Vec<()>| {
         let _ = acknowledge.send(delivery.base_offset.map(|_| ()).map_err(Clone::clone));
     };
-    let mut producer = Producer::new(&all, listener).map_err(told)?;
-    let partitions = consumer.partitions(&a.topic, TOPIC_MAX).await.map_err(told)?;
+    let mut producer = Producer::new(&all, listener).map_err(describe)?;
+    let partitions = consumer.partitions(&a.topic, TOPIC_MAX).await.map_err(describe)?;
     consumer.assign(partitions.into_iter().map(|p| (p, Start::Latest)).collect());
     // The ends are looked up before the first record is there.
     let deadline = Instant::now() + POLL_MAX;
     loop {
-        consumer.poll(Duration::from_millis(10)).await.map_err(told)?;
+        consumer.poll(Duration::from_millis(10)).await.map_err(describe)?;
         match consumer.obstacle() {
             None => break,
-            Some(obstacle) if Instant::now() >= deadline => return Err(told(obstacle)),
+            Some(obstacle) if Instant::now() >= deadline => return Err(describe(obstacle)),
             Some(_) => {}
         }
     }
@@ -156,7 +156,7 @@ async fn measure(a: &Arguments, mut all: Properties) -> Result<(), String> {
         };
         let begun = Instant::now();
         producer.send(&a.topic, record, ()).await.map_err(|(e, ())| e.to_string())?;
-        acknowledged.recv().await.ok_or("the producer is closed")?.map_err(told)?;
+        acknowledged.recv().await.ok_or("the producer is closed")?.map_err(describe)?;
         receive(&mut consumer, &record).await?;
         let took = begun.elapsed();
         if n.is_multiple_of(1000) {
@@ -165,7 +165,7 @@ async fn measure(a: &Arguments, mut all: Properties) -> Result<(), String> {
         latencies.push(took);
     }
     producer.close().await;
-    consumer.close().await.map_err(told)?;
+    consumer.close().await.map_err(describe)?;
     _ = print(&results(latencies));
     Ok(())
 }

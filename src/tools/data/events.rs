@@ -22,12 +22,12 @@ struct Event<'a, T> {
 pub(super) struct Nothing {}
 
 /// Prints an event that happens now.
-pub(super) fn tell(name: &str, more: impl Serialize) {
+pub(super) fn print_event(name: &str, more: impl Serialize) {
     _ = print(&line(now_ms(), name, more));
 }
 
-/// As [`tell`], for an event that must be written out before its records are committed.
-pub(super) fn try_tell(name: &str, more: impl Serialize) -> Result<(), ClientError> {
+/// As [`print_event`], for an event that must be written out before its records are committed.
+pub(super) fn try_print_event(name: &str, more: impl Serialize) -> Result<(), ClientError> {
     let mut screen = Screen::new();
     screen.room().extend_from_slice(line(now_ms(), name, more).as_bytes());
     screen.flush().map_err(|e| ClientError::Usage(format!("Unable to write to standard out: {e}")))
@@ -56,7 +56,7 @@ mod tests {
     fn events_begin_with_time_and_name() {
         assert_eq!(line(5, "a", Nothing {}), "{\"timestamp\":5,\"name\":\"a\"}\n");
         let more = Position { topic: "t\u{1b}".to_owned(), partition: 0, offset: 3 };
-        let told = "{\"timestamp\":5,\"name\":\"a\",\"topic\":\"t\\u001b\",\"partition\":0,\"offset\":3}\n";
-        assert_eq!(line(5, "a", more), told);
+        let message = "{\"timestamp\":5,\"name\":\"a\",\"topic\":\"t\\u001b\",\"partition\":0,\"offset\":3}\n";
+        assert_eq!(line(5, "a", more), message);
     }
 }

@@ -344,10 +344,10 @@ mod tests {
     };
 
     /// Key, value, headers.
-    type Made<'a> = (Option<&'a [u8]>, Option<&'a [u8]>, &'a [(&'a [u8], Option<&'a [u8]>)]);
+    type RecordParts<'a> = (Option<&'a [u8]>, Option<&'a [u8]>, &'a [(&'a [u8], Option<&'a [u8]>)]);
 
     /// A part with these records.
-    fn part(records: &[Made<'_>]) -> Part {
+    fn part(records: &[RecordParts<'_>]) -> Part {
         let mut batch = BatchBuilder::new(Compression::of(Codec::Zstd)).base_offset(70);
         for (key, value, headers) in records {
             batch.append(1000, *key, *value, headers).unwrap();

@@ -1,6 +1,6 @@
 //! What `kafka-console-producer` makes of the lines that it reads (`LineMessageReader`). A line is
-//! headers, key and value, of which the first two are read only if asked for. Bytes stay as they are.
-//! Uses nothing.
+//! headers, key and value, of which the first two are read only if requested. Bytes stay as they
+//! are. Uses nothing.
 
 use std::collections::BTreeMap;
 
@@ -113,7 +113,7 @@ impl LineReader {
         self.null_marker.as_ref().is_some_and(|marker| marker.as_bytes() == bytes)
     }
 
-    /// What stands in `rest` before `end`, if it is asked for, and what stands behind.
+    /// The part of `rest` before `end`, if it is requested, and what follows.
     fn part<'a>(
         &self,
         wanted: bool,
@@ -233,14 +233,15 @@ mod tests {
     #[test]
     fn a_missing_separator_is_told_or_ignored() {
         let keys = "parse.key=true";
-        let told = Err("No key separator found on line number 1: 'abc'".to_owned());
-        assert_eq!(read(&[keys], "abc"), told);
+        let message = Err("No key separator found on line number 1: 'abc'".to_owned());
+        assert_eq!(read(&[keys], "abc"), message);
         assert_eq!(read(&[keys, "ignore.error=true"], "abc"), Ok(line(vec![], None, Some("abc"))));
         let headers = "parse.headers=true";
-        let told = "No header key separator found in pair 'h' on line number 1";
-        assert_eq!(read(&[headers], "h\tv"), Err(told.to_owned()));
-        let told = "Header keys should not be equal to the null marker 'N' as they can't be null";
-        assert_eq!(read(&[headers, "null.marker=N"], "N:1\tv"), Err(told.to_owned()));
+        let message = "No header key separator found in pair 'h' on line number 1";
+        assert_eq!(read(&[headers], "h\tv"), Err(message.to_owned()));
+        let message =
+            "Header keys should not be equal to the null marker 'N' as they can't be null";
+        assert_eq!(read(&[headers, "null.marker=N"], "N:1\tv"), Err(message.to_owned()));
     }
 
     #[test]
@@ -252,8 +253,8 @@ mod tests {
             (["null.marker=x", "key.separator=x"], "null.marker and key.separator"),
             (["null.marker=,", "a=b"], "null.marker and headers.separator"),
         ] {
-            let told = reader(&bad).unwrap_err().to_string();
-            assert_eq!(told, format!("{why} may not be equal"));
+            let error = reader(&bad).unwrap_err().to_string();
+            assert_eq!(error, format!("{why} may not be equal"));
         }
         assert!(reader(&["headers.separator=("]).is_err());
     }

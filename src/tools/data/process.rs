@@ -1,4 +1,4 @@
-//! What tools that run on need of the system: a runtime, and to be told to end. Uses nothing.
+//! What long-running tools need of the system: a runtime, and the stop signal. Uses nothing.
 
 use std::{io, process::ExitCode};
 

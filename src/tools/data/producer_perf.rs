@@ -382,8 +382,8 @@ mod tests {
                 "Invalid property: a",
             ),
         ] {
-            let got = prepared(&bad).unwrap_err();
-            assert!(got.contains(why), "{bad}: {got}");
+            let actual = prepared(&bad).unwrap_err();
+            assert!(actual.contains(why), "{bad}: {actual}");
         }
     }
 }

@@ -63,7 +63,7 @@ pub(super) struct Renamed {
 }
 
 impl Renamed {
-    /// What was given under one of the two names. Under the old one it is told by `warning` on
+    /// What was given under one of the two names. The old one prints `warning` on
     /// standard output, as Kafka's tools do.
     ///
     /// # Errors

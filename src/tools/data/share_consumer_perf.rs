@@ -148,8 +148,8 @@ async fn consume(
     let timeout = i64::try_from(a.run.timeout).unwrap_or(i64::MAX);
     let (mut own, mut reported) = (Volume::default(), Volume::default());
     let mut now = now_ms();
-    let (mut last_report, mut heard) = (now, now);
-    while read.load(Ordering::Relaxed) < a.run.records() && now - heard <= timeout {
+    let (mut last_report, mut last_contact) = (now, now);
+    while read.load(Ordering::Relaxed) < a.run.records() && now - last_contact <= timeout {
         let acquired = consumer.poll(Duration::from_millis(100)).await?;
         now = now_ms();
         let before = own.records;
@@ -164,7 +164,7 @@ async fn consume(
             continue;
         }
         read.fetch_add(own.records - before, Ordering::Relaxed);
-        heard = now;
+        last_contact = now;
         if now - last_report >= a.run.reporting_interval {
             if a.show_detailed_stats {
                 let columns = columns(a, own, own.since(reported), last_report, now);

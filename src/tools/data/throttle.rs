@@ -1,5 +1,5 @@
-//! Keeps a tool near the number of records a second that was asked for (`ThroughputThrottler`). Uses
-//! nothing.
+//! Keeps a tool near the number of records a second that was requested (`ThroughputThrottler`).
+//! Uses nothing.
 
 use std::time::Duration;
 

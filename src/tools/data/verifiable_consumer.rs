@@ -1,4 +1,4 @@
-//! `kafka-verifiable-consumer`: reads as a member of a group, and tells all that happens to it
+//! `kafka-verifiable-consumer`: reads as a member of a group, and reports all that happens to it
 //! (`VerifiableConsumer`). Uses `events`, `process`, `properties`.
 
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
@@ -7,7 +7,7 @@ use clap::Parser;
 use serde::Serialize;
 
 use super::{
-    events::{Nothing, Position, tell, try_tell},
+    events::{Nothing, Position, print_event, try_print_event},
     process::{Signals, failed_close, runtime},
     properties::{self, Properties, Renamed, has_been_deprecated},
 };
@@ -109,7 +109,7 @@ async fn consume(a: &Arguments, properties: &Properties) -> ExitCode {
         (Err(e), _) => return fail(&e.to_string()),
         (_, Err(e)) => return fail(&e.to_string()),
     };
-    tell("startup_complete", Nothing {});
+    print_event("startup_complete", Nothing {});
     let mut held = BTreeSet::new();
     let mut code = tokio::select! {
         done = read(a, &mut consumer, &mut held) => match done {
@@ -119,20 +119,20 @@ async fn consume(a: &Arguments, properties: &Properties) -> ExitCode {
             }
         },
         code = signals.next() => {
-            tell("shutdown_requested", Nothing {});
+            print_event("shutdown_requested", Nothing {});
             code
         }
     };
     if !held.is_empty() {
         // It gives them back as it leaves.
-        tell("partitions_revoked", Partitions::new(&held));
+        print_event("partitions_revoked", Partitions::new(&held));
     }
     match tokio::time::timeout(Duration::from_millis(a.close_timeout), consumer.close()).await {
         Ok(Ok(())) => {}
         Ok(Err(e)) => code = failed_close(code, &e),
         Err(_) => code = failed_close(code, &format!("timed out after {} ms", a.close_timeout)),
     }
-    tell("shutdown_complete", Nothing {});
+    print_event("shutdown_complete", Nothing {});
     code
 }
 
@@ -154,11 +154,11 @@ async fn read(
                 }
             }
             Event::Assigned(all) => {
-                tell("partitions_assigned", Partitions::new(&all));
+                print_event("partitions_assigned", Partitions::new(&all));
                 held.extend(all);
             }
             Event::Revoked(all) => {
-                tell("partitions_revoked", Partitions::new(&all));
+                print_event("partitions_revoked", Partitions::new(&all));
                 held.retain(|one| !all.contains(one));
             }
             Event::Nothing => {}
@@ -192,8 +192,8 @@ struct Data<'a> {
     offset: i64,
 }
 
-/// Tells of records, `left` at most, and gives what was read of each partition. The consumer goes back
-/// to what was not.
+/// Reports records, `left` at most, and gives what was read of each partition. The consumer goes
+/// back to what was not.
 fn received(
     consumer: &mut Consumer,
     parts: &[Part],
@@ -216,7 +216,10 @@ fn received(
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
                 let (key, value) = (message.record.key.map(text), message.record.value.map(text));
                 let (key, value) = (key.as_deref(), value.as_deref());
-                try_tell("record_data", Data { key, value, topic, partition: *partition, offset })?;
+                try_print_event(
+                    "record_data",
+                    Data { key, value, topic, partition: *partition, offset },
+                )?;
             }
             let of = of.get_or_insert_with(|| Summary {
                 topic: (**topic).to_owned(),
@@ -230,7 +233,7 @@ fn received(
         read.extend(of);
     }
     let count = read.iter().map(|part| part.count).sum();
-    try_tell("records_consumed", Consumed { count, partitions: &read })?;
+    try_print_event("records_consumed", Consumed { count, partitions: &read })?;
     Ok(read)
 }
 
@@ -242,7 +245,7 @@ struct Committed {
     success: bool,
 }
 
-/// Commits what was read, and tells of it.
+/// Commits what was read, and reports it.
 async fn commit(consumer: &mut Consumer, read: &[Summary]) -> Result<(), ClientError> {
     let done = consumer.commit().await;
     let position = |part: &Summary| Position {
@@ -252,9 +255,9 @@ async fn commit(consumer: &mut Consumer, read: &[Summary]) -> Result<(), ClientE
     };
     let (offsets, error) = (read.iter().map(position).collect(), done.as_ref().err());
     let error = error.map(ToString::to_string);
-    tell("offsets_committed", Committed { offsets, success: error.is_none(), error });
+    print_event("offsets_committed", Committed { offsets, success: error.is_none(), error });
     match done {
-        Err(e @ ClientError::Refused { code: ErrorCode::FencedInstanceId, .. }) => Err(e),
+        Err(e @ ClientError::Rejected { code: ErrorCode::FencedInstanceId, .. }) => Err(e),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! `kafka-verifiable-producer`: sends numbers and tells what became of each (`VerifiableProducer`). Uses
+//! `kafka-verifiable-producer`: sends numbers and reports each result (`VerifiableProducer`). Uses
 //! `events`, `process`, `properties`, `throttle`.
 
 use std::{
@@ -15,7 +15,7 @@ use clap::Parser;
 use serde::Serialize;
 
 use super::{
-    events::{Nothing, tell},
+    events::{Nothing, print_event},
     process::{Signals, runtime, unless_failed},
     properties::{self, Properties, Renamed, has_been_deprecated},
     throttle::Throttle,
@@ -136,17 +136,20 @@ async fn produce(a: &Arguments, properties: &Properties) -> ExitCode {
         (_, Err(e)) => return fail(&e.to_string()),
     };
     let (begun, mut sent) = (now_ms(), 0);
-    tell("startup_complete", Nothing {});
+    print_event("startup_complete", Nothing {});
     let code = tokio::select! {
         () = send_all(a, &mut producer, &mut sent) => ExitCode::SUCCESS,
         code = signals.next() => code,
     };
     producer.close().await;
-    tell("shutdown_complete", Nothing {});
+    print_event("shutdown_complete", Nothing {});
     let acked = acked.load(Ordering::Relaxed);
     #[allow(clippy::cast_precision_loss)]
     let avg_throughput = 1000.0 * acked as f64 / (now_ms() - begun) as f64;
-    tell("tool_data", Summary { sent, acked, target_throughput: a.throughput, avg_throughput });
+    print_event(
+        "tool_data",
+        Summary { sent, acked, target_throughput: a.throughput, avg_throughput },
+    );
     // Single failures are events, which tests under faults expect.
     unless_failed(code, if acked == 0 { sent } else { 0 })
 }
@@ -160,7 +163,7 @@ fn delivered(delivery: &Delivery<'_>, records: &[Sent], acked: &AtomicU64) {
                 acked.fetch_add(1, Ordering::Relaxed);
                 let offset = if base < 0 { -1 } else { base + n };
                 let success = Success { key, value, topic, partition: *partition, offset };
-                tell("producer_send_success", success);
+                print_event("producer_send_success", success);
             }
             Err(e) => failed(key, value, topic, e),
         }
@@ -169,7 +172,7 @@ fn delivered(delivery: &Delivery<'_>, records: &[Sent], acked: &AtomicU64) {
 
 fn failed(key: Option<&str>, value: &str, topic: &str, error: &ClientError) {
     let (exception, message) = (format!("class {}", error.java_class()), error.to_string());
-    tell("producer_send_error", Failure { key, value, topic, exception, message });
+    print_event("producer_send_error", Failure { key, value, topic, exception, message });
 }
 
 async fn send_all(a: &Arguments, producer: &mut Producer<Sent>, sent: &mut u64) {

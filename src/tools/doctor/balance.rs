@@ -36,7 +36,7 @@ fn findings(plan: &ManageResponse) -> Vec<Finding> {
     if plan.is_running || plan.is_auto || plan.decommissions.iter().any(|d| !d.is_done) {
         return out;
     }
-    let cure = "run vltava balance plan, then vltava balance run";
+    let hint = "run vltava balance plan, then vltava balance run";
     let is_off = |now: i64, share: i64, min: u64| {
         now.abs_diff(share) >= min.max(share.unsigned_abs() / TOLERANCE)
     };
@@ -54,7 +54,7 @@ fn findings(plan: &ManageResponse) -> Vec<Finding> {
             b.planned_replicas,
             b.planned_bytes >> 20
         );
-        out.push(Finding::new(what, cure));
+        out.push(Finding::new(what, hint));
     }
     if let Some(m) = plan.moves.iter().find(|m| m.goal == "evacuate") {
         let what = format!(
@@ -62,14 +62,14 @@ fn findings(plan: &ManageResponse) -> Vec<Finding> {
              unregistered broker",
             m.topic, m.partition
         );
-        out.push(Finding::new(what, cure));
+        out.push(Finding::new(what, hint));
     }
     if let Some(m) = plan.moves.iter().find(|m| m.goal == "racks") {
         let what = format!(
             "partitions such as {}-{} span fewer racks than they could",
             m.topic, m.partition
         );
-        out.push(Finding::new(what, cure));
+        out.push(Finding::new(what, hint));
     }
     out
 }

@@ -97,7 +97,7 @@ impl Bundle {
         for broker in brokers.iter().flatten().filter(|broker| !broker.is_fenced) {
             let id = broker.broker_id.to_string();
             let dirs = async {
-                client.ask_node(&address(broker)?, &DescribeLogDirsRequest { topics: None }).await
+                client.call_node(&address(broker)?, &DescribeLogDirsRequest { topics: None }).await
             }
             .await;
             self.list(

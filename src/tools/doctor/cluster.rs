@@ -1,8 +1,9 @@
-//! A cluster as its brokers tell of it: the quorum, clocks, and copies against the brokers there are.
+//! A cluster as its brokers report it: the quorum, clocks, and replicas against the brokers there
+//! are.
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::{Check, Depth, Finding, listeners::Door};
+use super::{Check, Depth, Finding, listeners::ClientEndpoint};
 use crate::{
     admin::{self, Admin, AdminError, ClientProperties, overload},
     args::joined,
@@ -26,7 +27,7 @@ use crate::{
 
 /// How far clocks may differ, in milliseconds.
 const DRIFT_MAX_MS: i64 = 1_000;
-/// A voter that has not asked the leader for so long, in milliseconds, is silent.
+/// A voter that has not contacted the leader for so long, in milliseconds, is silent.
 const SILENCE_MAX_MS: i64 = 5_000;
 
 /// Internal topics, which are made at their first use, each with the key that says how many copies it has.
@@ -36,32 +37,32 @@ const INTERNAL: [(&str, &str); 3] = [
     ("__share_group_state", "share.coordinator.state.topic.replication.factor"),
 ];
 
-/// Goes in by all `doors`, and asks the cluster behind the first one that is for clients,
+/// Goes in by all `endpoints`, and queries the cluster behind the first one that is for clients,
 /// preferring one where ACLs denied nothing.
 ///
 /// # Errors
 /// One line: the client's file cannot be read.
 pub(super) fn examine(
-    doors: &[Door],
+    endpoints: &[ClientEndpoint],
     file: Option<&Path>,
     out: &mut Vec<Finding>,
     bundle: Option<&mut super::bundle::Bundle>,
 ) -> Result<(), String> {
     let given = ClientProperties::read(file)?;
-    let asked = admin::run(async {
+    let query = admin::run(async {
         let mut sessions = Vec::new();
-        for door in doors {
-            let session = door.examine(&given, out).await.map_err(AdminError::Usage)?;
-            sessions.extend(session.filter(|_| door.is_for_clients()));
+        for endpoint in endpoints {
+            let session = endpoint.examine(&given, out).await.map_err(AdminError::Usage)?;
+            sessions.extend(session.filter(|_| endpoint.is_for_clients()));
         }
         match sessions.iter_mut().min_by_key(|session| session.is_restricted) {
             Some(session) => {
                 if let Some(bundle) = bundle {
                     Box::pin(bundle.add_cluster(&session.client)).await;
                 }
-                Box::pin(ask(&mut session.client, Depth::Full, out)).await
+                Box::pin(run_checks(&mut session.client, Depth::Full, out)).await
             }
-            None if !doors.iter().any(Door::is_for_clients) => {
+            None if !endpoints.iter().any(ClientEndpoint::is_for_clients) => {
                 let why = "this node is no broker; add --bootstrap-server";
                 out.push(Finding::out_of_reach("the cluster", why));
                 Ok(())
@@ -75,14 +76,14 @@ pub(super) fn examine(
             }
         }
     });
-    asked.map_err(|e| e.to_string())
+    query.map_err(|e| e.to_string())
 }
 
 /// Runs every check. One that fails is recorded, and the others go on.
 ///
 /// # Errors
 /// The brokers cannot be listed.
-pub(super) async fn ask(
+pub(super) async fn run_checks(
     client: &mut Admin,
     depth: Depth,
     out: &mut Vec<Finding>,
@@ -146,7 +147,7 @@ pub(super) async fn ask(
 }
 
 /// Checks the storage and load of each broker. Returns those that respond, which the other checks
-/// ask: each of the rest is recorded here, once.
+/// query: each of the rest is recorded here, once.
 async fn examine_brokers(
     client: &Admin,
     all: &[DescribeClusterBroker],
@@ -171,9 +172,9 @@ async fn examine_brokers(
             }
             None if broker.is_fenced => {
                 let what = format!("broker {id} is registered but not running");
-                let cure = "start it or, if it was removed permanently, run vltava decommission. \
+                let fix = "start it or, if it was removed permanently, run vltava decommission. \
                             If it runs, its log says why no controller accepts it";
-                out.push(Finding::new(what, cure));
+                out.push(Finding::new(what, fix));
                 out.push(Finding::failed(subject, "it is down"));
             }
             None => {
@@ -226,7 +227,7 @@ async fn internal_topics(
 ) -> Result<Vec<Finding>, AdminError> {
     // Its own connection, so that the other checks stay with a broker that is known to work.
     let mut client = client.manager();
-    client.turn_to_node(broker)?;
+    client.switch_to_node(broker)?;
     let keys = INTERNAL.map(|(_, key)| key);
     let factors = broker_configs(&mut client, broker.broker_id, &keys).await?;
 
@@ -252,8 +253,8 @@ fn examine_topic(
             "topic {name} acknowledges acks=all with too few replicas: it has replication factor \
              {copies} and min.insync.replicas={min_isr}"
         );
-        let cure = "increase its replication factor, or lower its min.insync.replicas";
-        out.push(Finding::new(what, cure));
+        let fix = "increase its replication factor, or lower its min.insync.replicas";
+        out.push(Finding::new(what, fix));
     }
 
     if let Some(finding) = of_offline(name, &topic.partitions, running) {
@@ -362,19 +363,19 @@ fn not_to_be_made(
         let copies = factor(key).filter(|copies| *copies > brokers)?;
         let what =
             format!("{topic} cannot be created: {key}={copies}, but registered brokers: {brokers}");
-        let cure = format!("start more brokers, or set {key} to at most {brokers} and restart");
-        Some(Finding::new(what, cure))
+        let fix = format!("start more brokers, or set {key} to at most {brokers} and restart");
+        Some(Finding::new(what, fix))
     };
     missing.filter_map(finding).collect()
 }
 
-/// What is wrong with the quorum, whose leader tells its own time.
+/// What is wrong with the quorum, whose leader reports its own time.
 fn of_quorum(state: &QuorumPartition, now_ms: i64) -> Vec<Finding> {
     let mut out = Vec::new();
     let voters = &state.current_voters;
     let Some(leader) = voters.iter().find(|v| v.replica_id == state.leader_id) else {
-        let cure = "start the stopped controllers: a majority must be running";
-        return vec![Finding::new("the quorum has no leader", cure)];
+        let fix = "start the stopped controllers: a majority must be running";
+        return vec![Finding::new("the quorum has no leader", fix)];
     };
     let leaders_ms = leader.last_fetch_timestamp;
     let drift = now_ms - leaders_ms;
@@ -452,12 +453,12 @@ mod tests {
                 .collect(),
             ..Default::default()
         };
-        let told = |fetched: &[i64], now| -> Vec<String> {
+        let describe = |fetched: &[i64], now| -> Vec<String> {
             of_quorum(&state(fetched), now).into_iter().map(|f| f.what).collect()
         };
-        assert_eq!(told(&[90_000, 89_000, 89_900], 90_100), [""; 0]);
-        assert_eq!(told(&[], 1), ["the quorum has no leader"]);
-        let all = told(&[90_000, 20_000], 95_000);
+        assert_eq!(describe(&[90_000, 89_000, 89_900], 90_100), [""; 0]);
+        assert_eq!(describe(&[], 1), ["the quorum has no leader"]);
+        let all = describe(&[90_000, 20_000], 95_000);
         assert!(all[0].contains("5000 ms behind"), "{all:?}");
         assert!(all[1].starts_with("controller 1 is not following"), "{all:?}");
         assert!(all[2].contains("2 voters"), "{all:?}");

@@ -1,4 +1,4 @@
-//! Every address that clients are told, dialled as they would: through each listener the nodes behind it.
+//! Every advertised address, dialled as clients would: through each listener the nodes behind it.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use crate::{
     wire::api::metadata::DescribeClusterBroker,
 };
 
-/// How long a node may take to answer, after its name has been looked up.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// How long one is asked that refuses, in milliseconds: less, so that it is said why.
+/// How long a node may take to respond, after its name has been looked up.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node that refuses is retried, in milliseconds: less, so that the cause is reported.
 const REFUSALS_MS: u64 = 500;
 
 /// Where clients come in.
 #[derive(Debug)]
-pub(super) struct Door {
+pub(super) struct ClientEndpoint {
     /// The listener's name, if it is known.
     name: String,
     address: String,
@@ -48,7 +48,7 @@ struct Access {
     must_work: bool,
 }
 
-impl Door {
+impl ClientEndpoint {
     /// All listeners of a node on this machine.
     pub(super) fn all_of(config: &ServerConfig) -> Vec<Self> {
         let identities = config.listeners.iter().map(|listener| NodeIdentity::of(config, listener));
@@ -93,7 +93,7 @@ impl Door {
         Ok(all)
     }
 
-    /// A client that only looks whether somebody answers at `address`.
+    /// A client that only checks whether a node responds at `address`.
     fn visitor(&self, address: String, properties: &ClientProperties) -> Result<Admin, String> {
         self.client_of(address, properties.clone().within(REFUSALS_MS)).map(Admin::silent)
     }
@@ -106,7 +106,7 @@ impl Door {
         Admin::new(&to, properties).map_err(|e| e.to_string())
     }
 
-    /// Asks here who is there, and dials all of them as clients are told.
+    /// Queries the nodes here, and dials each advertised address.
     ///
     /// # Errors
     /// One line: the address is invalid.
@@ -117,8 +117,8 @@ impl Door {
     ) -> Result<Option<Session>, String> {
         let Self { name, address, .. } = self;
         let accesses = self.accesses(given).unwrap_or_else(|why| {
-            let cure = "fix the file, run as the server's user, or pass --command-config";
-            out.push(Finding::new(format!("{name}{why}"), cure));
+            let hint = "fix the file, run as the server's user, or pass --command-config";
+            out.push(Finding::new(format!("{name}{why}"), hint));
             Vec::new()
         });
 
@@ -135,16 +135,16 @@ impl Door {
         }
         for access in accesses {
             let mut first = self.visitor(address.clone(), &access.bound)?;
-            match within(first.steps(), ANSWER_MAX, first.describe_cluster(false)).await {
+            match within(first.steps(), RESPONSE_TIMEOUT, first.describe_cluster(false)).await {
                 Ok(cluster) => {
                     return self.visit(&mut first, cluster.brokers, access.advertised, out).await;
                 }
                 Err(AdminError::NotLetIn { why, .. }) => {
                     if access.must_work {
                         let what = format!("{name}authentication failed at {address}: {why}");
-                        let cure =
+                        let hint =
                             "check the credentials and certificates; the node logs the cause";
-                        out.push(Finding::new(what, cure));
+                        out.push(Finding::new(what, hint));
                     }
                     obstacle = why;
                 }
@@ -180,7 +180,7 @@ impl Door {
             }
             outcome.map_err(|e| AdminError::Usage(e.to_string()))
         };
-        within(config.steps.clone(), ANSWER_MAX, attempts).await
+        within(config.steps.clone(), RESPONSE_TIMEOUT, attempts).await
     }
 
     fn unreachable(&self, why: &AdminError) -> Finding {
@@ -209,31 +209,32 @@ impl Door {
             } else {
                 node.host.clone()
             };
-            let told = format!("{host}:{}", node.port);
+            let advertised = format!("{host}:{}", node.port);
             let (id, name) = (node.broker_id, &self.name);
-            let Ok(mut client) = self.visitor(told.clone(), &properties) else {
-                let what =
-                    format!("{name}node {id} advertises {told}, which is not a valid address");
-                out.push(Finding::new(what, cure(id)));
+            let Ok(mut client) = self.visitor(advertised.clone(), &properties) else {
+                let what = format!(
+                    "{name}node {id} advertises {advertised}, which is not a valid address"
+                );
+                out.push(Finding::new(what, hint(id)));
                 continue;
             };
             _ = resolver::resolve(&node.host, 0).await;
             let why = match self.for_controllers {
-                true => within(client.steps(), ANSWER_MAX, client.versions()).await.err(),
-                false => {
-                    within(client.steps(), ANSWER_MAX, is_itself(&mut client, &node)).await.err()
-                }
+                true => within(client.steps(), RESPONSE_TIMEOUT, client.versions()).await.err(),
+                false => within(client.steps(), RESPONSE_TIMEOUT, is_itself(&mut client, &node))
+                    .await
+                    .err(),
             };
             is_restricted |= why.as_ref().is_some_and(is_denied);
             if let Some(why) = why.filter(|why| !is_denied(why)) {
                 let what = format!(
-                    "{name}node {id} advertises {told}, but cannot be reached there from this \
+                    "{name}node {id} advertises {advertised}, but cannot be reached there from this \
                      machine: {why}"
                 );
                 failures.push((node, what, is_silence(&why)));
             } else {
                 has_reached_any = true;
-                bootstrap.get_or_insert(told);
+                bootstrap.get_or_insert(advertised);
             }
         }
 
@@ -241,7 +242,7 @@ impl Door {
         // running, so its address is at fault if it is among the failures.
         for (node, what, is_silent) in failures {
             let may_be_down = is_silent && has_reached_any && !self.leads_to(first, &node).await;
-            let fix = if may_be_down { cure_if_down(node.broker_id) } else { cure(node.broker_id) };
+            let fix = if may_be_down { fix_if_down(node.broker_id) } else { hint(node.broker_id) };
             out.push(Finding::new(what, fix));
         }
 
@@ -260,7 +261,9 @@ impl Door {
     /// Whether `first`, the client of this listener, is known to be connected to `node`.
     async fn leads_to(&self, first: &mut Admin, node: &DescribeClusterBroker) -> bool {
         self.is_for_clients()
-            && within(first.steps(), ANSWER_MAX, Box::pin(is_itself(first, node))).await.is_ok()
+            && within(first.steps(), RESPONSE_TIMEOUT, Box::pin(is_itself(first, node)))
+                .await
+                .is_ok()
     }
 }
 
@@ -283,7 +286,7 @@ fn is_silence(error: &AdminError) -> bool {
     matches!(error, AdminError::NoNode { .. }) || error.code() == Some(ErrorCode::RequestTimedOut)
 }
 
-fn cure_if_down(id: i32) -> String {
+fn fix_if_down(id: i32) -> String {
     format!(
         "node {id} is probably stopped, paused or overloaded, as other nodes can be reached: start \
          or resume it, and check its log. If it runs normally, check the firewall and the address \
@@ -291,14 +294,14 @@ fn cure_if_down(id: i32) -> String {
     )
 }
 
-fn cure(id: i32) -> String {
+fn hint(id: i32) -> String {
     format!(
         "set advertised.listeners of node {id} to an address that its clients can reach; if they \
          are in a different network than this machine, run the check from there"
     )
 }
 
-/// Only the broker itself tells what it goes by.
+/// Only the broker itself reports its own config.
 async fn is_itself(client: &mut Admin, node: &DescribeClusterBroker) -> Result<(), AdminError> {
     broker_configs(client, node.broker_id, &["node.id"]).await.map(|_| ())
 }

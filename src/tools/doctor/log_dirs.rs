@@ -36,7 +36,7 @@ async fn of_broker(id: i32, client: Result<Admin, AdminError>) -> Result<Vec<Fin
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()) };
     let mut client = client?;
     let response =
-        within(client.steps(), REPORT_TIMEOUT, client.ask(&request, |_| ErrorCode::None)).await?;
+        within(client.steps(), REPORT_TIMEOUT, client.call(&request, |_| ErrorCode::None)).await?;
     AdminError::check(response.error_code, None)?;
 
     let offline = response.results.iter().filter(|dir| dir.error_code != ErrorCode::None);

@@ -1,8 +1,8 @@
 //! Whether the members of an ISR have their leader's records. One that has stopped fetching stays in
 //! the ISR for `replica.lag.time.max.ms`, and for good while the ISR cannot be changed.
 //!
-//! Only log ends are compared: VltavaSync is asked for no sync. Under load every follower is a little
-//! behind, so one counts only if it lacks the leader's earlier log end and does not move at all.
+//! Only log ends are compared: the VltavaSync request syncs nothing. Under load every follower is
+//! a little behind, so one counts only if it lacks the leader's earlier log end and never moves.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,7 +58,7 @@ impl Suspect<'_> {
     }
 }
 
-/// The brokers that can be asked. One that fails is recorded and dropped.
+/// The brokers that can be queried. One that fails is recorded and dropped.
 struct Brokers<'a> {
     client: Admin,
     nodes: BTreeMap<i32, &'a DescribeClusterBroker>,
@@ -66,8 +66,8 @@ struct Brokers<'a> {
 }
 
 impl Brokers<'_> {
-    /// A result for each of `replicas`, in their order; `None` if its broker cannot be asked.
-    async fn ask(&mut self, replicas: &[&Replica<'_>]) -> Vec<Option<SyncResult>> {
+    /// A result for each of `replicas`, in their order; `None` if its broker cannot be queried.
+    async fn query(&mut self, replicas: &[&Replica<'_>]) -> Vec<Option<SyncResult>> {
         let mut by_broker: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (at, replica) in replicas.iter().enumerate() {
             by_broker.entry(replica.broker).or_default().push(at);
@@ -96,7 +96,7 @@ impl Brokers<'_> {
 
         let steps = self.client.steps();
         let call = async {
-            let response = self.client.ask_node(&address(node)?, &request).await?;
+            let response = self.client.call_node(&address(node)?, &request).await?;
             AdminError::check(response.error_code, response.error_message)?;
             match response.replicas.len() == request.replicas.len() {
                 true => Ok(response.replicas),
@@ -136,7 +136,7 @@ pub(super) async fn examine(
         }
     }
 
-    let results = brokers.ask(&Vec::from_iter(leaders.iter().map(|(leader, _)| leader))).await;
+    let results = brokers.query(&Vec::from_iter(leaders.iter().map(|(leader, _)| leader))).await;
     let mut unknown = BTreeMap::new();
     let mut suspects = Vec::<Suspect<'_>>::new();
     for ((leader, isr), result) in leaders.into_iter().zip(results) {
@@ -154,7 +154,7 @@ pub(super) async fn examine(
 
     let mut deadline = None;
     while !suspects.is_empty() {
-        let results = brokers.ask(&Vec::from_iter(suspects.iter().map(|s| &s.replica))).await;
+        let results = brokers.query(&Vec::from_iter(suspects.iter().map(|s| &s.replica))).await;
         let mut results = results.into_iter();
         suspects
             .retain_mut(|suspect| results.next().flatten().is_some_and(|r| suspect.observe(&r)));

@@ -1,5 +1,5 @@
-//! `vltava doctor`: what is wrong with a node or a cluster, or soon will be, each with its cure. Looks and
-//! asks, and changes nothing. `outcome` says when that comes to "nothing is wrong".
+//! `vltava doctor`: what is wrong with a node or a cluster, or soon will be, each with its fix. It
+//! only reads, and changes nothing. `outcome` says when that comes to "nothing is wrong".
 
 mod balance;
 mod bundle;
@@ -66,27 +66,27 @@ pub struct Arguments {
 
 /// Runs the tool. `preflight` gives the problems that the next start of a node would meet.
 pub fn run(arguments: Arguments, preflight: fn(&ServerConfig) -> Vec<String>) -> ExitCode {
-    let (mut findings, mut doors) = (Vec::new(), Vec::new());
+    let (mut findings, mut endpoints) = (Vec::new(), Vec::new());
     let mut bundle = arguments.bundle.as_ref().map(|_| bundle::Bundle::default());
     if let Some(file) = &arguments.file {
         let config = match server_file::load(file, Vec::new()) {
             Ok((config, _)) => config,
             Err(e) => return fail(&e),
         };
-        let cure = "fix this before the node is restarted";
-        findings.extend(preflight(&config).into_iter().map(|what| Finding::new(what, cure)));
+        let fix = "fix this before the node is restarted";
+        findings.extend(preflight(&config).into_iter().map(|what| Finding::new(what, fix)));
         findings.extend(node::examine(&config));
         bundle.iter_mut().for_each(|bundle| bundle.add_node(&config));
-        doors.extend(listeners::Door::all_of(&config));
+        endpoints.extend(listeners::ClientEndpoint::all_of(&config));
     }
-    doors.extend(arguments.bootstrap_server.map(listeners::Door::clients));
-    let asked = cluster::examine(
-        &doors,
+    endpoints.extend(arguments.bootstrap_server.map(listeners::ClientEndpoint::clients));
+    let query = cluster::examine(
+        &endpoints,
         arguments.command_config.as_deref(),
         &mut findings,
         bundle.as_mut(),
     );
-    if let Err(e) = &asked {
+    if let Err(e) = &query {
         findings.push(Finding::failed("the cluster", e));
     }
 
@@ -103,7 +103,7 @@ pub fn run(arguments: Arguments, preflight: fn(&ServerConfig) -> Vec<String>) ->
     output::warn(findings.iter().filter_map(Finding::to_gap));
     let verdict = outcome::verdict(&findings, arguments.strict);
     let printed = output::report(&verdict.text, || outcome::to_json(&findings, &verdict));
-    match asked {
+    match query {
         Err(e) => fail(&e),
         Ok(()) if verdict.is_success => printed,
         Ok(()) => ExitCode::FAILURE,

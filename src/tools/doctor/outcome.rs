@@ -1,8 +1,8 @@
 //! How a check ends, and what all checks together come to.
 //!
-//! A check passes, and adds nothing; or it finds a problem; or it cannot tell, and says why. The
-//! all-clear needs the first of all of them. [`Check::conclude`] is the only way from a request's
-//! error to the output, so no error can pass for a pass.
+//! A check passes, and adds nothing; or it finds a problem; or it is inconclusive, and says why.
+//! The all-clear needs the first of all of them. [`Check::conclude`] is the only way from a
+//! request's error to the output, so no error can pass for a pass.
 //!
 //! The exit code tells two kinds of gaps apart. A request that failed or was denied gives 1. What is
 //! merely out of reach, such as a Kafka broker or a hidden topic, gives 0 unless `--strict` is set:
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn no_error_of_a_check_gives_the_all_clear() {
-        let refused = |code| AdminError::Refused { code, message: None };
+        let refused = |code| AdminError::Rejected { code, message: None };
         for (error, is_success) in [
             (AdminError::Unsupported(ApiKey::VltavaTier), true),
             (refused(ErrorCode::BrokerNotAvailable), true),

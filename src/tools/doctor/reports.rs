@@ -49,7 +49,7 @@ async fn fetch(client: Result<Admin, AdminError>) -> Result<NodeReport, AdminErr
         ScrubRequest { action: action::DESCRIBE, wants_report: true, ..Default::default() };
     let mut client = client?;
     let response =
-        within(client.steps(), REPORT_TIMEOUT, client.ask(&request, |_| ErrorCode::None)).await?;
+        within(client.steps(), REPORT_TIMEOUT, client.call(&request, |_| ErrorCode::None)).await?;
     AdminError::check(response.error_code, response.error_message)?;
     Ok(response.report)
 }

@@ -85,7 +85,7 @@ fn exposure(states: &[(i32, TierResponse)], is_complete: bool) -> Vec<Finding> {
 }
 
 /// The responses of `brokers` to `request`, by id.
-async fn ask_all(
+async fn query_all(
     client: &Admin,
     brokers: &[DescribeClusterBroker],
     request: &TierRequest,
@@ -97,7 +97,7 @@ async fn ask_all(
         let request = request.clone();
         calls.spawn(async move {
             let response = async {
-                let response = client.ask_node(&address(&broker)?, &request).await?;
+                let response = client.call_node(&address(&broker)?, &request).await?;
                 AdminError::check(response.error_code, response.error_message.clone())?;
                 Ok::<_, AdminError>(response)
             };
@@ -129,7 +129,7 @@ async fn examine_points(
         out.extend(gaps.iter().map(|gap| Finding::failed("the backup", gap)));
     }
 
-    let points = Status::most_telling(all);
+    let points = Status::most_informative(all);
     out.extend(points.problems.iter().map(|why| Finding::new("the backup needs attention", why)));
     out.extend(points.notes.into_iter().map(Finding::note));
     out
@@ -160,7 +160,7 @@ pub(super) async fn examine(
             (TierResponse::default(), TierRequest { action: action::STATUS, ..Default::default() })
         }
     };
-    let states = ask_all(client, brokers, &read, &mut out).await;
+    let states = query_all(client, brokers, &read, &mut out).await;
     if depth == Depth::Routine && states.iter().any(|(_, state)| !state.url.is_empty()) {
         out.push(Finding::note("only `vltava doctor` probes the bucket and checks its objects"));
     }
@@ -183,8 +183,8 @@ pub(super) async fn examine(
         ));
     }
     if states.windows(2).any(|pair| pair[0].1.is_read_only != pair[1].1.is_read_only) {
-        let cure = format!("give all the same {READ_ONLY}");
-        out.push(Finding::new("only some brokers may write to the bucket", cure));
+        let fix = format!("give all the same {READ_ONLY}");
+        out.push(Finding::new("only some brokers may write to the bucket", fix));
     }
     let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
     out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));

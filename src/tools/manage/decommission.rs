@@ -69,7 +69,7 @@ async fn is_empty(client: &Admin, broker: Option<DescribeClusterBroker>) -> bool
     let mut probe = client.scrub_client(address.clone());
     let request = DescribeLogDirsRequest { topics: None };
     let emptied = async {
-        while let Ok(response) = probe.ask_node(&address, &request).await {
+        while let Ok(response) = probe.call_node(&address, &request).await {
             let mut dirs = response.results.iter();
             if response.error_code == ErrorCode::None
                 && dirs.all(|dir| dir.error_code == ErrorCode::None && dir.topics.is_empty())

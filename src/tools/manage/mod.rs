@@ -77,12 +77,12 @@ async fn wait(
     mut status: ManageResponse,
     blockers: impl Fn(&ManageResponse) -> Option<&Vec<String>>,
 ) -> Result<ManageResponse, AdminError> {
-    let (mut progress, mut told) = (Progress::new(true), BTreeSet::new());
+    let (mut progress, mut reported) = (Progress::new(true), BTreeSet::new());
     while let Some(blockers) = blockers(&status) {
-        for why in blockers.iter().filter(|why| told.insert(String::clone(why))) {
+        for why in blockers.iter().filter(|why| reported.insert(String::clone(why))) {
             note(&format!("waiting: {why}"));
         }
-        progress.tell(|| report::remaining(&status));
+        progress.show(|| report::remaining(&status));
         sleep(POLL).await;
         match client.manage(&ManageRequest::default()).await {
             Err(e) if e.code() == Some(ErrorCode::RequestTimedOut) => {

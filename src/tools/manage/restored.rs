@@ -33,7 +33,7 @@ pub(super) enum Verdict {
     Works { ends: i64 },
     /// What is missing.
     Lacks(String),
-    /// Why this client cannot tell.
+    /// Why this client cannot check.
     Unchecked(String),
 }
 

@@ -151,7 +151,7 @@ fn carry_out(action: &Action) -> Result<String, AdminError> {
             Action::Status { json, .. } => describe(&mut here, *json).await,
             Action::Promote(a) => promote(&mut here, a).await,
             Action::Failover(_) => {
-                // Its own connections: the question may be abandoned halfway.
+                // Its own connections: the request may be abandoned halfway.
                 let loss = status::loss(&mut servers.admin(None)?).await;
                 set_stage(&mut here, Stage::Ending, None).await?;
                 note(&loss.notice);
@@ -245,7 +245,7 @@ async fn selection(
     Ok(schemas::pattern_with(&a.topics, &name))
 }
 
-/// The source did not answer.
+/// The source did not respond.
 fn unreachable(a: &Create, e: &AdminError) -> AdminError {
     let hint = match (e, &a.source_config) {
         (AdminError::NoNode { .. }, None) => {
@@ -301,7 +301,7 @@ async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
         error = signals.abandoned() => Err(error),
     };
     // Without a response from this cluster the promotion may still happen, so the fence stays.
-    if let (Err(AdminError::Usage(_) | AdminError::Refused { .. }), Some(fence)) =
+    if let (Err(AdminError::Usage(_) | AdminError::Rejected { .. }), Some(fence)) =
         (&done, &mut fence)
     {
         match fence.lift().await {

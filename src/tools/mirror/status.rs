@@ -1,4 +1,4 @@
-//! How a mirror stands, as its brokers tell it, and the wait for its end. Uses `admin`.
+//! A mirror's status, as its brokers report it, and the wait for its end. Uses `admin`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use vltava_mirror::{
     copier::{copies, partitions, topic_values},
     freshness::{STALE_NOTICE, is_marked_stale},
     promotion::{DIFFERS, Wait},
-    state::{NOT_COPIED, POSTPONED, STOPPED, UNSEEN, answered, change, settings},
+    state::{NOT_COPIED, POSTPONED, STOPPED, UNSEEN, change, known_offsets, settings},
 };
 
 use crate::client::{
@@ -74,8 +74,8 @@ async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Partial<Be
 
     let mut gaps = Gaps::new();
     let brokers = here.describe_cluster(false).await?.brokers;
-    for (id, answer) in here.log_dirs(&brokers).await?.accept(&mut gaps) {
-        for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
+    for (id, response) in here.log_dirs(&brokers).await?.accept(&mut gaps) {
+        for topic in response.results.iter().flat_map(|dir| &dir.topics) {
             for p in topic.partitions.iter().filter(|p| !p.is_future_key && p.offset_lag >= 0) {
                 let tp = TopicPartition::new(topic.name.as_str(), p.partition_index);
                 if leaders.get(&tp) == Some(&id)
@@ -293,7 +293,7 @@ pub(super) struct Loss {
     pub(super) differences: String,
 }
 
-/// What a failover is about to give up, as far as the brokers tell it at once.
+/// What a failover is about to give up, as far as the brokers report it at once.
 pub(super) async fn loss(here: &mut Admin) -> Loss {
     let late = settings(here).await.ok().and_then(|mut set| set.remove(LATE)).unwrap_or_default();
     let (doubts, lacking): (Vec<_>, Vec<_>) =
@@ -302,11 +302,11 @@ pub(super) async fn loss(here: &mut Admin) -> Loss {
     let (not_copied, left_out): (Vec<_>, Vec<_>) =
         lacking.into_iter().partition(|line| line.starts_with(NOT_COPIED));
 
-    let asked = async {
+    let query = async {
         let known = here.metadata(None).await?;
         behind(here, &known).await?.complete().map_err(AdminError::from)
     };
-    let behind = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
+    let behind = tokio::time::timeout(PAUSE * 2, query).await.ok().and_then(Result::ok);
     // Before the first topic is created here, nothing is known.
     let behind = behind.filter(|all| !all.is_empty() && doubts.is_empty() && not_copied.is_empty());
     let records = match behind.and_then(|all| all.into_values().sum::<Option<i64>>()) {
@@ -335,7 +335,7 @@ pub(super) async fn await_end(
     here: &mut Admin,
     mut timeout: Option<Timeout>,
 ) -> Result<String, AdminError> {
-    let (begun, mut told) = (Instant::now(), String::new());
+    let (begun, mut reported) = (Instant::now(), String::new());
     let mut ends = Offsets::new();
     let mut has_seen = false;
     let mut inspector = here.manager().silent();
@@ -387,15 +387,15 @@ pub(super) async fn await_end(
                 }
             }
         }
-        if why != told {
+        if why != reported {
             note(&why);
-            told = why;
+            reported = why;
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-/// As [`reason`], which asks every broker: a frozen one must not hold up the timeout.
+/// As [`reason`], which queries every broker: a frozen one must not hold up the timeout.
 async fn timely_reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, AdminError> {
     tokio::time::timeout(REASON_TIMEOUT, reason(here, ends)).await.unwrap_or_else(|_| {
         // Its connection may still owe a response.
@@ -419,8 +419,8 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
         )));
     }
     let all: BTreeSet<TopicPartition> = behind.keys().cloned().collect();
-    let now = answered(here.offsets(&all, LATEST).await?);
-    let stable = answered(here.stable_ends(&all).await?);
+    let now = known_offsets(here.offsets(&all, LATEST).await?);
+    let stable = known_offsets(here.stable_ends(&all).await?);
     let before = std::mem::replace(ends, now);
     let grows = ends.iter().find(|(tp, end)| before.get(*tp).is_some_and(|old| old < *end));
     if let Some((tp, _)) = grows {

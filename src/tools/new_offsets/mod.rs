@@ -118,7 +118,7 @@ pub(super) async fn leaderless(
 /// Fails at once if a partition has no leader (KAFKA-19500).
 ///
 /// # Errors
-/// See [`AdminError`]; `Refused` names the partitions.
+/// See [`AdminError`]; `Rejected` names the partitions.
 pub(super) async fn require_leaders(
     admin: &mut Admin,
     partitions: &BTreeSet<TopicPartition>,
@@ -128,7 +128,7 @@ pub(super) async fn require_leaders(
         return Ok(());
     }
     let message = format!("The partitions \"{}\" have no leader", args::joined(&offline));
-    Err(AdminError::Refused { code: ErrorCode::LeaderNotAvailable, message: Some(message) })
+    Err(AdminError::Rejected { code: ErrorCode::LeaderNotAvailable, message: Some(message) })
 }
 
 /// The offsets at `timestamp` of the partitions that have a leader: a description shows the others
@@ -148,7 +148,7 @@ pub(super) async fn available(
 }
 
 /// The first offsets since `ms`, in milliseconds since the Unix epoch. Where nothing came since,
-/// people are told, and it is the log's end.
+/// the user is warned, and it is the log's end.
 ///
 /// # Errors
 /// See [`AdminError`].

@@ -199,17 +199,17 @@ pub(super) async fn describe(
         ErrorCode::None => partition(r).map_or(ErrorCode::None, |p| p.error_code),
         code => code,
     };
-    let answer = admin.ask(&request, error).await?;
-    AdminError::check(answer.error_code, answer.error_message.clone())?;
-    let found = partition(&answer).cloned().ok_or_else(|| {
+    let response = admin.call(&request, error).await?;
+    AdminError::check(response.error_code, response.error_message.clone())?;
+    let found = partition(&response).cloned().ok_or_else(|| {
         AdminError::Usage(format!("The response does not describe {METADATA_TOPIC}-0"))
     })?;
     AdminError::check(found.error_code, found.error_message.clone())?;
-    Ok((found, answer.nodes.into_iter().map(|n| (n.node_id, n)).collect()))
+    Ok((found, response.nodes.into_iter().map(|n| (n.node_id, n)).collect()))
 }
 
-fn partition(answer: &DescribeQuorumResponse) -> Option<&QuorumPartition> {
-    answer.topics.first()?.partitions.first()
+fn partition(response: &DescribeQuorumResponse) -> Option<&QuorumPartition> {
+    response.topics.first()?.partitions.first()
 }
 
 fn leader_of(quorum: &QuorumPartition) -> Result<&QuorumReplica, AdminError> {
@@ -317,7 +317,7 @@ const REPLICAS: [&str; 7] = [
     "Status",
 ];
 
-/// A row a replica; with `now_ms` times are told as time passed.
+/// A row a replica; with `now_ms` times are shown as elapsed time.
 fn replicas(quorum: &QuorumPartition, now_ms: Option<i64>) -> Result<Vec<[Cell; 7]>, AdminError> {
     let leader = leader_of(quorum)?;
     let others = quorum.current_voters.iter().filter(|v| v.replica_id != quorum.leader_id);
@@ -358,8 +358,8 @@ async fn add(admin: &mut Admin, controller: &NewController) -> Result<(), AdminE
         timeout_ms: 60_000,
         ..Default::default()
     };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)
 }
 
 async fn remove(admin: &mut Admin, id: i32, directory: Uuid) -> Result<(), AdminError> {
@@ -368,8 +368,8 @@ async fn remove(admin: &mut Admin, id: i32, directory: Uuid) -> Result<(), Admin
         voter_directory_id: directory,
         ..Default::default()
     };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)
 }
 
 #[cfg(test)]

@@ -175,7 +175,7 @@ async fn abort<'a>(
         };
         match manager.manage(&request).await {
             Ok(_) => {}
-            Err(e @ AdminError::Refused { .. }) => errors.push(format!("{tp}: {e}")),
+            Err(e @ AdminError::Rejected { .. }) => errors.push(format!("{tp}: {e}")),
             Err(e) => return Err(e),
         }
     }
@@ -199,10 +199,10 @@ async fn alter<'a>(
         topics: topics.collect(),
         ..Default::default()
     };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
     let mut errors = Vec::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         for p in topic.partitions {
             let tp = TopicPartition::new(topic.name.as_str(), p.partition_index);
             let result = AdminError::check(p.error_code, p.error_message);
@@ -212,7 +212,7 @@ async fn alter<'a>(
     Ok(errors)
 }
 
-/// Has replicas move to other directories. A broker that does not have a replica yet is asked again.
+/// Has replicas move to other directories. A broker that does not have a replica yet is retried.
 async fn move_dirs(
     admin: &mut Admin,
     mut left: BTreeMap<Replica, String>,
@@ -231,8 +231,8 @@ async fn move_dirs(
             };
             let dirs = vec![AlterReplicaLogDir { path: dir.clone(), topics: vec![topic] }];
             let request = AlterReplicaLogDirsRequest { dirs };
-            let answer = admin.ask_node(&address(broker)?, &request).await?;
-            let first = answer.results.iter().flat_map(|t| &t.partitions).next();
+            let response = admin.call_node(&address(broker)?, &request).await?;
+            let first = response.results.iter().flat_map(|t| &t.partitions).next();
             match first.map_or(ErrorCode::None, |p| p.error_code) {
                 ErrorCode::None => {
                     let (tp, id) = (&replica.tp, replica.broker);
@@ -245,7 +245,7 @@ async fn move_dirs(
                 }
                 ErrorCode::ReplicaNotAvailable => {}
                 code => {
-                    let why = AdminError::Refused { code, message: None };
+                    let why = AdminError::Rejected { code, message: None };
                     let text = format!("Error: Failed to alter dir for {replica}: {why}");
                     return Err(AdminError::Usage(text));
                 }

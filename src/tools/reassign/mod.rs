@@ -129,7 +129,7 @@ async fn carry_out(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     }
 }
 
-/// What the user gave cannot be used; told as Kafka's tool does.
+/// What the user gave cannot be used; reported as Kafka's tool does.
 fn as_error(e: AdminError) -> AdminError {
     match e {
         AdminError::Usage(text) => AdminError::usage(format!("Error: {text}")),
@@ -196,9 +196,9 @@ fn check(a: &Arguments) -> Result<(), String> {
 /// The moves under way.
 async fn moves(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, Move>, AdminError> {
     let request = ListPartitionReassignmentsRequest::default();
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, answer.error_message)?;
-    let all = answer.topics.into_iter().flat_map(|t| {
+    let response = admin.call(&request, |r| r.error_code).await?;
+    AdminError::check(response.error_code, response.error_message)?;
+    let all = response.topics.into_iter().flat_map(|t| {
         let name = t.name;
         t.partitions
             .into_iter()

@@ -189,7 +189,7 @@ fn placed(
                     line to make replica assignment without rack information."
             .to_owned());
     }
-    let ring = by_turns(brokers);
+    let ring = interleaved(brokers);
     let mut out = BTreeMap::new();
     for (at, (tp, now)) in current.iter().enumerate() {
         if now.len() > ring.len() {
@@ -219,15 +219,15 @@ fn placed(
 }
 
 /// The brokers in an order in which racks take turns.
-fn by_turns(brokers: &[(i32, Option<String>)]) -> Vec<(i32, Option<String>)> {
-    let mut turns: BTreeMap<(usize, &Option<String>), i32> = BTreeMap::new();
+fn interleaved(brokers: &[(i32, Option<String>)]) -> Vec<(i32, Option<String>)> {
+    let mut by_rank: BTreeMap<(usize, &Option<String>), i32> = BTreeMap::new();
     let mut sorted: Vec<_> = brokers.iter().collect();
     sorted.sort_unstable();
     for (id, rack) in sorted {
-        let turn = turns.keys().filter(|(_, r)| *r == rack).count();
-        turns.insert((turn, rack), *id);
+        let rank = by_rank.keys().filter(|(_, r)| *r == rack).count();
+        by_rank.insert((rank, rack), *id);
     }
-    turns.into_iter().map(|((_, rack), id)| (id, rack.clone())).collect()
+    by_rank.into_iter().map(|((_, rack), id)| (id, rack.clone())).collect()
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::super::admin::{
 };
 use crate::{base::ErrorCode, wire::api::cluster::DescribeLogDirsRequest};
 
-/// One replica, shown as `topic-0-1`. In the order in which Kafka tells of them: by broker.
+/// One replica, shown as `topic-0-1`. In the order in which Kafka lists them: by broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Replica {
     pub(super) broker: i32,
@@ -40,7 +40,7 @@ pub(super) struct Dirs {
 /// The replicas of all partitions of these topics.
 ///
 /// # Errors
-/// See [`AdminError`]; `Refused` with the name of a topic that is not there.
+/// See [`AdminError`]; `Rejected` with the name of a topic that is not there.
 pub(super) async fn current(
     admin: &mut Admin,
     topics: &BTreeSet<&str>,
@@ -59,7 +59,7 @@ pub(super) async fn current(
     Ok(out)
 }
 
-/// The directories of these replicas, as far as their brokers are there to tell.
+/// The directories of these replicas, as far as their brokers are reachable.
 ///
 /// # Errors
 /// See [`AdminError`].
@@ -72,9 +72,9 @@ pub(super) async fn dirs(
     let mut out: BTreeMap<Replica, Dirs> = BTreeMap::new();
     for broker in brokers.iter().filter(|b| ids.contains(&b.broker_id)) {
         let request = DescribeLogDirsRequest { topics: None };
-        let answer = admin.ask_node(&address(broker)?, &request).await?;
-        AdminError::check(answer.error_code, None)?;
-        for dir in answer.results {
+        let response = admin.call_node(&address(broker)?, &request).await?;
+        AdminError::check(response.error_code, None)?;
+        for dir in response.results {
             for (topic, p) in
                 dir.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (&t.name, p)))
             {

@@ -46,7 +46,7 @@ pub(super) enum Discovery {
 
 /// `source` is consumed, because a request may be abandoned on its connection.
 pub(super) async fn discover(mut source: Source, properties: &Properties) -> Discovery {
-    let why = match ask_brokers(&mut source.admin, properties).await {
+    let why = match query_brokers(&mut source.admin, properties).await {
         Ok(found) => return found.map_or(Discovery::Absent, Discovery::Found),
         Err(e) if e.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             "finding it needs DescribeConfigs on the cluster".to_owned()
@@ -61,7 +61,7 @@ pub(super) async fn discover(mut source: Source, properties: &Properties) -> Dis
 }
 
 /// `None` only if every broker says that it has no registry.
-async fn ask_brokers(
+async fn query_brokers(
     admin: &mut Admin,
     properties: &Properties,
 ) -> Result<Option<Location>, AdminError> {
@@ -70,8 +70,8 @@ async fn ask_brokers(
         Ok(cluster) => cluster,
         Err(_) => Box::pin(admin.describe_cluster(false)).await?,
     };
-    let ask = |broker| Box::pin(ask_broker(broker, properties.clone()));
-    let mut calls: JoinSet<_> = cluster.brokers.into_iter().map(ask).collect();
+    let send = |broker| Box::pin(query_broker(broker, properties.clone()));
+    let mut calls: JoinSet<_> = cluster.brokers.into_iter().map(send).collect();
 
     let mut outcome = Ok(None);
     while let Some(joined) = calls.join_next().await {
@@ -83,7 +83,7 @@ async fn ask_brokers(
     outcome
 }
 
-async fn ask_broker(
+async fn query_broker(
     broker: DescribeClusterBroker,
     properties: Properties,
 ) -> Result<Option<Location>, AdminError> {

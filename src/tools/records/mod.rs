@@ -66,7 +66,7 @@ impl Connection {
             ("default.api.timeout.ms", timeout_ms),
             ("delivery.timeout.ms", timeout_ms),
             ("max.block.ms", timeout_ms),
-            // Leaves time to turn from a frozen broker to the next leader.
+            // Leaves time to switch from a frozen broker to the next leader.
             ("request.timeout.ms", (timeout_ms / 2).clamp(1000, 30_000)),
         ] {
             all.entry(key.to_owned()).or_insert_with(|| ms.to_string());

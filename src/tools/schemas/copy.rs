@@ -70,7 +70,7 @@ impl Snapshot {
         subjects.extend(remote.get::<Vec<String>>(&everywhere)?);
         let (mut all, mut progress) = (Self::default(), Progress::new(true));
         for (done, name) in subjects.iter().enumerate() {
-            progress.tell(|| format!("read {done} of {} subjects", subjects.len()));
+            progress.show(|| format!("read {done} of {} subjects", subjects.len()));
             let path = format!("/subjects/{}/versions", escape(name));
             // In this order, a version that is registered meanwhile does not look deleted.
             let numbers: Vec<i32> = remote.get(&format!("{path}?deleted=true"))?;
@@ -170,7 +170,7 @@ impl Snapshot {
                 found.copied().cloned().ok_or_else(|| format!("{subject} has no version {number}"))
             })
         };
-        // Another registry may print a schema anew.
+        // Another registry may reformat a schema.
         let reprinted = |version: &Document| {
             let schema =
                 compile(version).map_or_else(|_| version.schema.clone(), |s| s.identity(true));
@@ -285,7 +285,7 @@ impl Snapshot {
         let path = |version: &Document| format!("/subjects/{}/versions", escape(&version.subject));
         let mut progress = Progress::new(true);
         for (done, version) in missing.iter().copied().enumerate() {
-            progress.tell(|| format!("copied {done} of {} versions", missing.len()));
+            progress.show(|| format!("copied {done} of {} versions", missing.len()));
             let body = Document { subject: String::new(), deleted: None, ..version.clone() };
             remote.send::<Value>("POST", &path(version), &body.to_json()).map_err(|e| {
                 let Document { subject, version, .. } = version;

@@ -148,7 +148,7 @@ impl Remote {
                         |e| local(format!("{url} is no schema registry: {method} {path}: {e}"));
                     return serde_json::from_slice(&body).map_err(odd);
                 }
-                Err(Failure::Refused(status, body)) => {
+                Err(Failure::Rejected(status, body)) => {
                     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
                     let code = body["error_code"].as_u64().and_then(|code| code.try_into().ok());
                     let message = match (body["message"].as_str(), status.as_u16()) {

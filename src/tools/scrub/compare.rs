@@ -87,7 +87,7 @@ pub(super) async fn run(
             loop {
                 equal += open.extract_if(.., |(_, offsets)| offsets.start >= offsets.end).count();
                 let Some((first, offsets)) = open.first() else { break };
-                progress.tell(|| {
+                progress.show(|| {
                     format!(
                         "Compared {equal} of {} partitions; at {} offset {}",
                         partitions.len(),

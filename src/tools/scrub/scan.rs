@@ -68,7 +68,7 @@ impl Scan {
             if finished {
                 return;
             }
-            progress.tell(|| self.progress());
+            progress.show(|| self.progress());
             sleep((began.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)).await;
         }
     }

@@ -94,11 +94,11 @@ pub(super) async fn delete_offsets(admin: &mut Admin, a: &Arguments) -> Result<(
         group_id: id.clone(),
         topics: a.topic.iter().map(topic).collect(),
     };
-    let answer = admin.ask_coordinator(KeyType::Group, &id, &request, |r| r.error_code).await?;
-    let whole = AdminError::check(answer.error_code, answer.error_message);
+    let response = admin.call_coordinator(KeyType::Group, &id, &request, |r| r.error_code).await?;
+    let whole = AdminError::check(response.error_code, response.error_message);
     let mut results: BTreeMap<String, Result<(), AdminError>> =
         a.topic.iter().map(|name| (name.clone(), whole.clone())).collect();
-    for t in answer.responses {
+    for t in response.responses {
         results.insert(t.topic_name, AdminError::check(t.error_code, t.error_message));
     }
     if results.values().any(Result::is_err) {
@@ -172,8 +172,11 @@ pub(super) async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), Admin
 
 async fn delete_one(admin: &mut Admin, id: &str) -> Result<(), AdminError> {
     let request = DeleteGroupsRequest { groups_names: vec![id.to_owned()] };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| {
         r.results.first().map_or(ErrorCode::None, |r| r.error_code)
     });
-    AdminError::check(answer.await?.results.first().map_or(ErrorCode::None, |r| r.error_code), None)
+    AdminError::check(
+        response.await?.results.first().map_or(ErrorCode::None, |r| r.error_code),
+        None,
+    )
 }

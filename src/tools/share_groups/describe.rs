@@ -25,7 +25,7 @@ use crate::wire::api::share_groups::{
     DescribeShareGroupOffsetsResponsePartition as Start, ShareGroupDescribed,
 };
 
-/// Describes the groups that are asked for.
+/// Describes the requested groups.
 ///
 /// # Errors
 /// See [`AdminError`]: one group that is not there is enough, as in Kafka.
@@ -49,10 +49,10 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     for group in groups {
         let id = group.group_id.as_str();
         let table = if a.members {
-            tell_state(&group);
+            print_state_note(&group);
             members(&group, a.verbose)
         } else if a.state.is_some() {
-            tell_state(&group);
+            print_state_note(&group);
             let at = coordinators.of(admin, id).await?;
             state(&group, &at, a.verbose)
         } else {
@@ -82,7 +82,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     Ok(())
 }
 
-fn tell_state(group: &ShareGroupDescribed) {
+fn print_state_note(group: &ShareGroupDescribed) {
     let id = &group.group_id;
     match group.group_state.as_str() {
         "Dead" => output::missing_group("Share", id),

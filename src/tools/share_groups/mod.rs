@@ -114,9 +114,9 @@ pub fn run(arguments: Arguments) -> ExitCode {
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             error(&format!("Executing share group command failed due to {}", e.with_class()));
-            // A group that does not exist is an answer to --describe, and scripts poll for it.
-            let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
-            ExitCode::from(u8::from(!is_answer || output::is_strict()))
+            // A group that does not exist is a result of --describe, and scripts poll for it.
+            let is_expected = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
+            ExitCode::from(u8::from(!is_expected || output::is_strict()))
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `vltava group`. Kafka has a tool for each type of group, and the coordinator tells which applies.
+//! `vltava group`. Kafka has a tool for each type of group, and the coordinator reports which
+//! applies.
 
 use std::process::ExitCode;
 
@@ -184,10 +185,10 @@ pub(crate) async fn names(admin: &mut Admin) -> Result<Vec<String>, AdminError> 
     Ok(listed.into_iter().map(|group| group.group_id).collect())
 }
 
-/// Asks only the group's coordinator, so that other brokers may be down.
+/// Queries only the group's coordinator, so that other brokers may be down.
 async fn find(admin: &mut Admin, id: &str) -> Result<Option<Type>, AdminError> {
     let request = ListGroupsRequest::default();
-    let response = admin.ask_coordinator(KeyType::Group, id, &request, |r| r.error_code).await?;
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| r.error_code).await?;
     AdminError::check(response.error_code, None)?;
 
     let found = response.groups.iter().find(|group| group.group_id == id);

@@ -99,7 +99,7 @@ pub(super) async fn offsets(admin: &mut Admin, a: &Arguments) -> Result<(), Admi
     delete_offsets(admin, &id, partitions, BTreeMap::new(), a.json).await
 }
 
-/// Deletes groups, with their internal topics if that is asked for.
+/// Deletes groups, with their internal topics if that is requested.
 ///
 /// # Errors
 /// See [`AdminError`]. What one group is refused is printed.
@@ -151,7 +151,7 @@ fn internal_topics(group: &StreamsGroupDescribed) -> BTreeSet<&str> {
     names.filter(|name| !sources.contains(name) && is_internal(name, &group.group_id)).collect()
 }
 
-/// Tells whether all of the topics are gone.
+/// Returns whether all of the topics are gone.
 async fn delete_internal(admin: &mut Admin, topics: &BTreeSet<&str>) -> Result<bool, AdminError> {
     let mut all = true;
     for (name, done) in delete_topics(admin, topics).await? {

@@ -29,7 +29,7 @@ use crate::{
     },
 };
 
-/// Describes the groups that are asked for.
+/// Describes the requested groups.
 ///
 /// # Errors
 /// See [`AdminError`]: one group that is not there is enough, as in Kafka.
@@ -57,13 +57,13 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
         }
         let id = group.group_id.as_str();
         let table = if a.members {
-            tell_state(&group);
+            print_state_note(&group);
             members(&group, a.verbose)
         } else if a.state.is_some() {
             let at = coordinators.of(admin, id).await?;
             state(&group, &at, a.verbose)
         } else {
-            tell_state(&group);
+            print_state_note(&group);
             let committed = committed.get(id).cloned().unwrap_or_default();
             offsets(id, &partitions(&group, &topics), &committed, [&starts, &ends], a.verbose)
         };
@@ -90,7 +90,7 @@ async fn described_all(
         include_topology_description: true,
         ..Default::default()
     };
-    let known = coordinators.ask(admin, request).await.into_iter().flat_map(|r| r.groups);
+    let known = coordinators.call(admin, request).await.into_iter().flat_map(|r| r.groups);
     let known = known.filter(|g| g.error_code == ErrorCode::None);
     let mut known: BTreeMap<_, _> = known.map(|g| (g.group_id.clone(), g)).collect();
     let mut groups = Vec::new();
@@ -105,7 +105,7 @@ async fn described_all(
 }
 
 /// Says what a reader should know of the state.
-fn tell_state(group: &StreamsGroupDescribed) {
+fn print_state_note(group: &StreamsGroupDescribed) {
     let id = &group.group_id;
     match group.group_state.as_str() {
         "Empty" => note(&format!("\nStreams group '{id}' has no active members.")),

@@ -144,7 +144,7 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
 /// One group.
 ///
 /// # Errors
-/// See [`AdminError`]; `Refused` if there is no such group.
+/// See [`AdminError`]; `Rejected` if there is no such group.
 pub(super) async fn described(
     admin: &mut Admin,
     id: &str,
@@ -154,11 +154,11 @@ pub(super) async fn described(
         include_topology_description: true,
         ..Default::default()
     };
-    let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |r| {
         r.groups.first().map_or(ErrorCode::None, |g| g.error_code)
     });
-    let missing = AdminError::Refused { code: ErrorCode::GroupIdNotFound, message: None };
-    let group = answer.await?.groups.into_iter().next().ok_or(missing)?;
+    let missing = AdminError::Rejected { code: ErrorCode::GroupIdNotFound, message: None };
+    let group = response.await?.groups.into_iter().next().ok_or(missing)?;
     AdminError::check(group.error_code, group.error_message.clone())?;
     Ok(group)
 }

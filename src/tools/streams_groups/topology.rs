@@ -1,4 +1,4 @@
-//! `--describe --topology`: the nodes of a topology, if the application was asked for them
+//! `--describe --topology`: the nodes of a topology, if they were requested from the application
 //! (`TopologyDescriptionFormatter`); otherwise what its coordinator knows by itself.
 
 use std::{

@@ -296,8 +296,8 @@ async fn create(admin: &mut Admin, a: &Arguments, out: &mut String) -> Result<()
     let request =
         CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
     let error = |code: Option<ErrorCode>| code.unwrap_or(ErrorCode::None);
-    let answer = admin.ask(&request, |r| error(r.topics.first().map(|t| t.error_code))).await?;
-    for topic in answer.topics {
+    let response = admin.call(&request, |r| error(r.topics.first().map(|t| t.error_code))).await?;
+    for topic in response.topics {
         if topic.error_code == ErrorCode::TopicAlreadyExists && a.if_not_exists {
             return Ok(());
         }
@@ -403,9 +403,9 @@ async fn alter(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
         validate_only: false,
     };
     let first = |code: Option<ErrorCode>| code.unwrap_or(ErrorCode::None);
-    let answer = admin.ask(&request, |r| first(r.results.first().map(|t| t.error_code))).await?;
+    let response = admin.call(&request, |r| first(r.results.first().map(|t| t.error_code))).await?;
     let checked = |code, message| AdminError::check(code, message);
-    answer.results.into_iter().try_for_each(|t| checked(t.error_code, t.error_message))
+    response.results.into_iter().try_for_each(|t| checked(t.error_code, t.error_message))
 }
 
 async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
@@ -420,7 +420,7 @@ async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
 /// Deletes topics.
 ///
 /// # Errors
-/// See [`AdminError`]: the first refusal.
+/// See [`AdminError`]: the first rejection.
 pub(super) async fn remove(admin: &mut Admin, names: Vec<String>) -> Result<(), AdminError> {
     let names = names.iter().map(String::as_str).collect();
     delete_topics(admin, &names).await?.into_iter().try_for_each(|(_, done)| done)
@@ -429,7 +429,7 @@ pub(super) async fn remove(admin: &mut Admin, names: Vec<String>) -> Result<(), 
 /// Deletes these topics; the inner error is what one is refused.
 ///
 /// # Errors
-/// See [`AdminError`]: nobody could be asked.
+/// See [`AdminError`]: no node was reachable.
 pub(super) async fn delete_topics(
     admin: &mut Admin,
     names: &BTreeSet<&str>,
@@ -445,8 +445,9 @@ pub(super) async fn delete_topics(
         timeout_ms: TIMEOUT_MS,
     };
     let first = |code: Option<ErrorCode>| code.unwrap_or(ErrorCode::None);
-    let answer = admin.ask(&request, |r| first(r.responses.first().map(|t| t.error_code))).await?;
-    let done = answer.responses.into_iter().map(|t| {
+    let response =
+        admin.call(&request, |r| first(r.responses.first().map(|t| t.error_code))).await?;
+    let done = response.responses.into_iter().map(|t| {
         let name = t.name.unwrap_or_default();
         (name, AdminError::check(t.error_code, t.error_message))
     });
@@ -487,8 +488,8 @@ mod tests {
             ),
             ("--bootstrap-server h:1 --list --if-not-exists", "Option \"[if-not-exists]\" can't"),
         ] {
-            let got = parsed(bad).unwrap_err();
-            assert!(got.contains(why), "{bad}: {got}");
+            let actual = parsed(bad).unwrap_err();
+            assert!(actual.contains(why), "{bad}: {actual}");
         }
     }
 
@@ -501,8 +502,8 @@ mod tests {
             ("1:2,1", "Partition 1 has different replication factor: [1]"),
             ("1:x", "For input string"),
         ] {
-            let got = assignments(Some(bad)).unwrap_err().to_string();
-            assert!(got.contains(why), "{bad}: {got}");
+            let actual = assignments(Some(bad)).unwrap_err().to_string();
+            assert!(actual.contains(why), "{bad}: {actual}");
         }
     }
 

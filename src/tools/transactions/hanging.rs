@@ -168,9 +168,9 @@ async fn without_coordinator(
     };
     let mut ids: BTreeMap<i64, String> = BTreeMap::new();
     let mut gaps = Gaps::new();
-    for answer in admin.ask_coordinators(&request).await?.accept(&mut gaps).into_values() {
+    for response in admin.call_coordinators(&request).await?.accept(&mut gaps).into_values() {
         ids.extend(
-            answer.transaction_states.into_iter().map(|t| (t.producer_id, t.transactional_id)),
+            response.transaction_states.into_iter().map(|t| (t.producer_id, t.transactional_id)),
         );
     }
 

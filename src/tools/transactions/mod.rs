@@ -130,24 +130,25 @@ fn carry_out(a: &Arguments) -> Result<String, AdminError> {
     admin::run(async move {
         match &a.command {
             Command::List(wanted) => {
-                told("list transactions", list(&mut admin, wanted, a.json).await)
+                with_context("list transactions", list(&mut admin, wanted, a.json).await)
             }
             Command::Describe { transactional_id: id } => {
                 let what = format!("describe transaction state of transactional-id `{id}`");
-                told(&what, describe(&mut admin, id, a.json).await)
+                with_context(&what, describe(&mut admin, id, a.json).await)
             }
             Command::DescribeProducers { partition, broker_id } => {
                 let tp = partition.named();
                 let on = broker_id.map_or("leader".to_owned(), |id| format!("broker {id}"));
                 let found = producers_of(&mut admin, &tp, *broker_id).await;
-                let found = told(&format!("describe producers for partition {tp} on {on}"), found)?;
+                let found =
+                    with_context(&format!("describe producers for partition {tp} on {on}"), found)?;
                 Ok(table(PRODUCERS, found.iter().map(producer).collect(), a.json))
             }
             Command::FindHanging(scope) => hanging::find(&mut admin, scope, a.json).await,
             Command::Abort(wanted) => abort(&mut admin, wanted).await.map(|()| aborted()),
             Command::ForceTerminateTransaction { transactional_id: id } => {
                 let what = format!("force terminate transactionalId `{id}`");
-                told(&what, terminate(&mut admin, id).await).map(|()| aborted())
+                with_context(&what, terminate(&mut admin, id).await).map(|()| aborted())
             }
         }
     })
@@ -158,7 +159,7 @@ fn aborted() -> String {
 }
 
 /// The result, or what failed and why.
-fn told<T>(what: &str, result: Result<T, AdminError>) -> Result<T, AdminError> {
+fn with_context<T>(what: &str, result: Result<T, AdminError>) -> Result<T, AdminError> {
     result.map_err(|e| AdminError::usage(format!("Failed to {what}: {e}.")))
 }
 
@@ -183,8 +184,8 @@ async fn list(admin: &mut Admin, a: &List, as_json: bool) -> Result<String, Admi
         ..Default::default()
     };
     let mut rows = Vec::new();
-    for (broker, answer) in output::accept_list(admin.ask_coordinators(&request).await?) {
-        rows.extend(answer.transaction_states.into_iter().map(|t| {
+    for (broker, response) in output::accept_list(admin.call_coordinators(&request).await?) {
+        rows.extend(response.transaction_states.into_iter().map(|t| {
             [
                 t.transactional_id.into(),
                 broker.into(),
@@ -199,10 +200,10 @@ async fn list(admin: &mut Admin, a: &List, as_json: bool) -> Result<String, Admi
 /// The state of a transactional id, from its coordinator.
 async fn state_of(admin: &mut Admin, id: &str) -> Result<DescribedTransactionState, AdminError> {
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
-    let answer = admin.ask_coordinator(KeyType::Transaction, id, &request, |r| {
+    let response = admin.call_coordinator(KeyType::Transaction, id, &request, |r| {
         r.transaction_states.first().map_or(ErrorCode::None, |s| s.error_code)
     });
-    let state = answer.await?.transaction_states.into_iter().next().unwrap_or_default();
+    let state = response.await?.transaction_states.into_iter().next().unwrap_or_default();
     let missing = (state.error_code == ErrorCode::TransactionalIdNotFound).then(|| {
         format!(
             "DescribeTransactions request for transactionalId `{id}` failed because the ID could \
@@ -300,16 +301,16 @@ async fn producers_of_each(
         })
     };
     let Some(id) = broker else {
-        let answers = admin.ask_leaders(partitions, request, |response| {
+        let results = admin.call_leaders(partitions, request, |response| {
             each(response).map(|(tp, p)| (tp, p.error_code, p.active_producers)).collect()
         });
-        return answers.await?.into_iter().map(|(tp, found)| Ok((tp, found?))).collect();
+        return results.await?.into_iter().map(|(tp, found)| Ok((tp, found?))).collect();
     };
     let brokers = admin.describe_cluster(false).await?.brokers;
     let found = brokers.iter().find(|b| b.broker_id == id);
     let found =
         found.ok_or_else(|| AdminError::usage(format!("broker {id} is down or does not exist")))?;
-    each(admin.ask_node(&address(found)?, &request(partitions)).await?)
+    each(admin.call_node(&address(found)?, &request(partitions)).await?)
         .map(|(tp, p)| {
             AdminError::check(p.error_code, p.error_message).map(|()| (tp, p.active_producers))
         })
@@ -321,7 +322,8 @@ async fn abort(admin: &mut Admin, a: &Abort) -> Result<(), AdminError> {
     let (producer_id, producer_epoch, coordinator_epoch) = match (a.start_offset, a.producer_id) {
         (Some(start), _) => {
             let found = producers_of(admin, &tp, None).await;
-            let found = told(&format!("validate producer state for partition {tp}"), found)?;
+            let found =
+                with_context(&format!("validate producer state for partition {tp}"), found)?;
             let open = found.into_iter().find(|p| p.current_txn_start_offset == start);
             let open = open.ok_or_else(|| {
                 AdminError::usage(format!(
@@ -365,12 +367,12 @@ async fn abort(admin: &mut Admin, a: &Abort) -> Result<(), AdminError> {
         }],
     };
     let one = BTreeSet::from([tp.clone()]);
-    let answers = admin.ask_leaders(&one, request, |answer| {
-        let topics = answer.markers.into_iter().flat_map(|m| m.topics);
+    let results = admin.call_leaders(&one, request, |response| {
+        let topics = response.markers.into_iter().flat_map(|m| m.topics);
         topics.flat_map(|t| t.partitions).map(|p| (tp.clone(), p.error_code, ())).collect()
     });
-    let done = answers.await?.into_values().collect::<Result<(), _>>();
-    told(
+    let done = results.await?.into_values().collect::<Result<(), _>>();
+    with_context(
         &format!(
             "abort transaction AbortTransactionSpec(topicPartition={tp}, producerId={producer_id}, \
              producerEpoch={producer_epoch}, coordinatorEpoch={coordinator_epoch})"
@@ -387,6 +389,6 @@ async fn terminate(admin: &mut Admin, id: &str) -> Result<(), AdminError> {
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer = admin.ask_coordinator(KeyType::Transaction, id, &request, |r| r.error_code);
-    AdminError::check(answer.await?.error_code, None)
+    let response = admin.call_coordinator(KeyType::Transaction, id, &request, |r| r.error_code);
+    AdminError::check(response.await?.error_code, None)
 }

@@ -1,5 +1,5 @@
-//! One task a connection: frames in, answers out in request order. While nothing is pending, a
-//! request is read, answered and its answer written by the same task without a hop.
+//! One task a connection: frames in, responses out in request order. While nothing is pending, a
+//! request is read, handled and its response written by the same task without a hop.
 
 use std::{
     collections::VecDeque,
@@ -26,7 +26,7 @@ use super::{
     pace::{self, Pace},
     quota::IdleSince,
     reader::{Frame, FrameReader},
-    service::{ConnInfo, ConnLimits, Dispatch, Payer, Response, Service},
+    service::{ConnInfo, ConnLimits, Dispatch, QuotaAccount, Response, Service},
     spin::{self, Spin},
     stream::{self, Stream},
     tls::Session,
@@ -34,17 +34,17 @@ use super::{
 };
 use crate::{
     base::blocking::{self, Replaceable},
-    sched::{Client, Flow, OnClose, memory, turn},
+    sched::{Client, Flow, OnClose, memory, time_slice},
 };
 
-/// Answers wait for those of frames that are already here, and share a write, until so many bytes of
-/// frames were dealt with: a fraction of a millisecond.
+/// Responses wait for those of frames that are already here, and share a write, until so many bytes
+/// of frames were dealt with: a fraction of a millisecond.
 const COALESCED_BYTES_MAX: usize = 256 * 1024;
-/// With so many bytes of answers waiting, no more are made.
+/// With so many bytes of responses waiting, no more are made.
 const WAITING_BYTES_MAX: usize = 64 * 1024;
-/// After an answer of more than this nobody waits awake for the next request.
-const SMALL_ANSWER_BYTES: u64 = 4 * 1024;
-/// So long one connection may be waited for awake before others have their turn.
+/// After a response of more than this nobody waits awake for the next request.
+const SMALL_RESPONSE_BYTES: u64 = 4 * 1024;
+/// So long one connection may be waited for awake before others get to run.
 const AWAKE_MAX: Duration = Duration::from_millis(1);
 
 /// A buffer is given up when nothing came for so long.
@@ -70,8 +70,8 @@ enum End {
     ByService,
     #[error("idle for {0:?}")]
     Idle(Duration),
-    #[error("received only {got} of {need} bytes of a frame within {within:?}")]
-    SlowFrame { got: usize, need: usize, within: Duration },
+    #[error("received only {received} of {need} bytes of a frame within {within:?}")]
+    SlowFrame { received: usize, need: usize, within: Duration },
     #[error("the peer read no response data for {0:?}")]
     Stalled(Duration),
     #[error(
@@ -99,8 +99,8 @@ struct Conn<'a, S: Service> {
     tls: Option<Box<Session>>,
     reader: FrameReader,
     writer: Writer,
-    /// Whose answer was last made, until it is sent.
-    payer: Option<Arc<dyn Payer>>,
+    /// Whose response was last made, until it is sent.
+    quota_account: Option<Arc<dyn QuotaAccount>>,
     owed: VecDeque<Slot>,
     /// No frame is dispatched any more; what is owed still goes out.
     draining: bool,
@@ -111,20 +111,20 @@ struct Conn<'a, S: Service> {
     spin: Spin,
     /// Until when it is not read: its client has used up a quota.
     paused_until: Option<Instant>,
-    /// While requests are waited for awake: when others are to have their turn.
-    turn_at: Option<Instant>,
+    /// While requests are waited for awake: when others are to run.
+    yield_at: Option<Instant>,
     flow: Arc<Flow>,
-    /// Whether it has just yielded: it then makes a step, however short its turn is.
+    /// Whether it has just yielded: it then makes a step, however short its time slice is.
     has_yielded: bool,
     has_congestion_control: bool,
     /// The bytes of all dispatched frames.
     received: u64,
     pace: Pace,
-    /// Told each time it begins to wait.
+    /// Notified each time it begins to wait.
     idle: &'a IdleSince,
 }
 
-pub(super) struct Terms {
+pub(super) struct ConnOptions {
     pub(super) limits: ConnLimits,
     /// Whether the listener configures one.
     pub(super) has_congestion_control: bool,
@@ -135,7 +135,7 @@ pub(super) async fn serve<S: Service>(
     stream: Stream,
     info: ConnInfo,
     service: Arc<S>,
-    Terms { limits, has_congestion_control }: Terms,
+    ConnOptions { limits, has_congestion_control }: ConnOptions,
     memory: Arc<Memory>,
     idle: &IdleSince,
     stop: Stop,
@@ -149,14 +149,14 @@ pub(super) async fn serve<S: Service>(
         tls,
         reader: FrameReader::new(memory, limits.frame_bytes_max),
         writer: Writer::default(),
-        payer: None,
+        quota_account: None,
         owed: VecDeque::new(),
         draining: false,
         active_at: Instant::now(),
         frame_at: None,
         spin: Spin::default(),
         paused_until: None,
-        turn_at: None,
+        yield_at: None,
         flow: Flow::current().unwrap_or_else(Flow::new),
         has_yielded: false,
         has_congestion_control,
@@ -205,7 +205,7 @@ impl<S: Service> Conn<'_, S> {
                 self.has_congestion_control = true;
             }
             match self.advance(wr) {
-                Ok(Flushed::Turn) => {
+                Ok(Flushed::SliceEnded) => {
                     tokio::task::yield_now().await;
                     self.has_yielded = true;
                     continue;
@@ -223,21 +223,21 @@ impl<S: Service> Conn<'_, S> {
             if self.draining && self.owed.is_empty() && self.writer.is_empty() {
                 return self.farewell(wr);
             }
-            if self.turn_at.is_some_and(|at| at <= self.active_at) {
+            if self.yield_at.is_some_and(|at| at <= self.active_at) {
                 // Nobody may be looking after the other connections while this thread does not. The
                 // first time this wakes who does; after that only tasks of this thread wait.
                 tokio::task::yield_now().await;
-                self.turn_at = Some(self.active_at + AWAKE_MAX);
+                self.yield_at = Some(self.active_at + AWAKE_MAX);
             }
             if self.wait_awake(wr) {
-                if self.turn_at.is_none() {
-                    spin::tell_reactor(wr.as_ref(), false);
+                if self.yield_at.is_none() {
+                    spin::set_reactor_wakeups(wr.as_ref(), false);
                 }
-                self.turn_at.get_or_insert(self.active_at);
+                self.yield_at.get_or_insert(self.active_at);
                 continue;
             }
-            if self.turn_at.take().is_some() {
-                spin::tell_reactor(wr.as_ref(), true);
+            if self.yield_at.take().is_some() {
+                spin::set_reactor_wakeups(wr.as_ref(), true);
             }
             self.arm(timer.as_mut());
             self.idle.set(self.is_idle().then_some(self.active_at));
@@ -291,7 +291,7 @@ impl<S: Service> Conn<'_, S> {
     /// the end of the stream and errors are left to the ordinary way.
     fn wait_awake(&mut self, wr: &OwnedWriteHalf) -> bool {
         let waits = self.may_dispatch() && self.is_idle() && self.reader.expects_small();
-        if self.tls.is_some() || !waits || turn::is_contended() {
+        if self.tls.is_some() || !waits || time_slice::is_contended() {
             return false;
         }
         let reader = &mut self.reader;
@@ -306,7 +306,7 @@ impl<S: Service> Conn<'_, S> {
             let mut is_over = false;
             while bytes < COALESCED_BYTES_MAX && self.reader.is_mid_frame() && self.may_dispatch() {
                 // A pipelining client is never waited for, and the runtime cannot preempt a task.
-                is_over = !take(&mut self.has_yielded) && turn::is_over();
+                is_over = !take(&mut self.has_yielded) && time_slice::is_over();
                 if is_over {
                     break;
                 }
@@ -323,13 +323,13 @@ impl<S: Service> Conn<'_, S> {
             if self.writer.written() > before {
                 self.active_at = Instant::now();
                 // What takes long to read is not followed by a request at once.
-                if self.owed.is_empty() && self.writer.written() - before <= SMALL_ANSWER_BYTES {
-                    self.spin.answered(self.active_at);
+                if self.owed.is_empty() && self.writer.written() - before <= SMALL_RESPONSE_BYTES {
+                    self.spin.note_response(self.active_at);
                 }
             }
 
             if is_over {
-                return Ok(Flushed::Turn);
+                return Ok(Flushed::SliceEnded);
             }
             if !was_held_back || flushed != Flushed::Done || !self.may_dispatch() {
                 return Ok(flushed);
@@ -338,13 +338,13 @@ impl<S: Service> Conn<'_, S> {
     }
 
     fn flush(&mut self, wr: &OwnedWriteHalf) -> io::Result<Flushed> {
-        let Some(payer) = self.payer.take() else {
+        let Some(quota_account) = self.quota_account.take() else {
             return self.writer.flush(wr.as_ref(), self.tls.as_deref_mut());
         };
         let began = Instant::now();
         let flushed = self.writer.flush(wr.as_ref(), self.tls.as_deref_mut())?;
-        payer.sending_took(began.elapsed());
-        self.payer = (flushed != Flushed::Done).then_some(payer);
+        quota_account.sending_took(began.elapsed());
+        self.quota_account = (flushed != Flushed::Done).then_some(quota_account);
         Ok(flushed)
     }
 
@@ -358,7 +358,7 @@ impl<S: Service> Conn<'_, S> {
             && self.writer.memory_bytes() < WAITING_BYTES_MAX
     }
 
-    /// A peer that takes no answers is asked nothing new.
+    /// A peer that takes no responses has no further requests read.
     fn may_read(&self) -> bool {
         self.writer.is_empty() && self.may_dispatch()
     }
@@ -407,20 +407,20 @@ impl<S: Service> Conn<'_, S> {
 
     fn accept(&mut self, response: Response) {
         self.writer.push(response.chunks);
-        if response.payer.is_some() {
-            self.payer = response.payer;
+        if response.quota_account.is_some() {
+            self.quota_account = response.quota_account;
         }
         if !response.pause.is_zero() {
             self.paused_until = Some(Instant::now() + response.pause);
         }
         if response.close_after {
             self.draining = true;
-            // What came later is not answered.
+            // What came later gets no response.
             self.owed.clear();
         }
     }
 
-    /// Tells the peer that nothing follows.
+    /// Notifies the peer that nothing follows.
     fn farewell(&mut self, wr: &OwnedWriteHalf) -> End {
         if let Some(tls) = &mut self.tls {
             tls.end();
@@ -454,7 +454,7 @@ impl<S: Service> Conn<'_, S> {
         }
     }
 
-    /// Sets the timer if it would ring too late. One that rings too early is set anew then, which
+    /// Sets the timer if it would ring too late. One that rings too early is reset then, which
     /// is cheaper than with every frame.
     fn arm(&mut self, timer: Pin<&mut Sleep>) {
         // The time in which we do not read is not the sender's.
@@ -512,8 +512,8 @@ impl<S: Service> Conn<'_, S> {
             return None;
         }
         if self.is_reading() && self.reader.is_mid_frame() {
-            let (got, need) = (self.reader.held_len(), self.reader.frame_bytes());
-            return Some(End::SlowFrame { got, need, within: self.frame_time() });
+            let (received, need) = (self.reader.held_len(), self.reader.frame_bytes());
+            return Some(End::SlowFrame { received, need, within: self.frame_time() });
         }
         if !self.reader.is_mid_frame() {
             self.reader.release();

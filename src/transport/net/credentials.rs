@@ -20,7 +20,7 @@ use crate::{
 /// What a client needs to come in.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
-    /// Whom to log in as; `None` where no login is asked for.
+    /// Whom to log in as; `None` where no login is required.
     pub login: Option<Arc<Login>>,
     /// The tokens that it takes, if it takes any.
     pub tokens: Option<Arc<Tokens>>,

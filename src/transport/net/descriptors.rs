@@ -17,8 +17,8 @@ pub struct Descriptors {
 }
 
 impl Descriptors {
-    /// What the number of `newest`, which was opened just now, tells: the system gives the lowest that
-    /// is free.
+    /// What the number of `newest`, which was opened just now, reveals: the system gives the lowest
+    /// that is free.
     #[must_use]
     pub fn by(newest: &impl AsFd) -> Self {
         let number = u64::try_from(newest.as_fd().as_raw_fd()).unwrap_or(0);
@@ -28,7 +28,7 @@ impl Descriptors {
 
     /// Whether another client would take what logs and other nodes need.
     #[must_use]
-    pub fn too_few_for_clients(self) -> bool {
+    pub(crate) fn too_few_for_clients(self) -> bool {
         self.open > descriptors_for_clients(self.limit)
     }
 

@@ -21,7 +21,7 @@ use super::resolver;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// A connection's name is checked after a tenth of its age, but no more often than this.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// Look-ups in a row that must lack the address: some name servers rotate their answers.
+/// Look-ups in a row that must lack the address: some name servers rotate their results.
 const MISSES_MIN: u32 = 3;
 /// Longer than DNS lags.
 const CHECKED_FOR: Duration = Duration::from_secs(2 * 3600);
@@ -76,7 +76,7 @@ pub(super) async fn race<T, F: Future<Output = io::Result<T>>>(
             biased;
             ended = attempts.next() => match ended {
                 Some(Ok(connection)) => return Ok(connection),
-                // A refusal says more than an address family without a route.
+                // "Connection refused" says more than an address family without a route.
                 Some(Err(_)) if error.kind() == io::ErrorKind::ConnectionRefused => {}
                 Some(Err(latest)) => error = latest,
                 None => return Err(error),

@@ -1,5 +1,5 @@
-//! Answers under TLS: what `sendfile` does for the others, one read into a buffer does here, from which it is
-//! encrypted. Uses `writer`, `tls`.
+//! Responses under TLS: what `sendfile` does for the others, one read into a buffer does here, from
+//! which it is encrypted. Uses `writer`, `tls`.
 
 use std::{cell::RefCell, io, io::IoSlice};
 
@@ -9,7 +9,7 @@ use super::{
     tls::Session,
     writer::{Flushed, Writer, short_file},
 };
-use crate::{sched::turn, wire::Chunk};
+use crate::{sched::time_slice, wire::Chunk};
 
 /// Bytes that are encrypted before they are sent: eight full records, which a core's own cache holds.
 const STEP_BYTES: usize = 128 * 1024;
@@ -46,8 +46,8 @@ impl Writer {
             if self.queue.is_empty() {
                 return Ok(Flushed::Done);
             }
-            if self.written > before && turn::is_over() {
-                return Ok(Flushed::Turn);
+            if self.written > before && time_slice::is_over() {
+                return Ok(Flushed::SliceEnded);
             }
             if !self.encrypt_step(tls)? {
                 return Ok(Flushed::Cold);
@@ -55,8 +55,8 @@ impl Writer {
         }
     }
 
-    /// Encrypts the next bytes, so that an answer's head and its records leave together. Whether there
-    /// were any that are in memory.
+    /// Encrypts the next bytes, so that a response's head and its records leave together. Whether
+    /// there were any that are in memory.
     fn encrypt_step(&mut self, tls: &mut Session) -> io::Result<bool> {
         let mut room = STEP_BYTES;
         while room > 0 {

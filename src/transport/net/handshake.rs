@@ -37,7 +37,7 @@ const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
 pub enum Failure {
     /// The two sides do not agree, or one does not believe the other.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The connection broke.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -45,7 +45,7 @@ pub enum Failure {
 
 impl From<rustls::Error> for Failure {
     fn from(e: rustls::Error) -> Self {
-        Self::Refused(explain(&e))
+        Self::Rejected(explain(&e))
     }
 }
 
@@ -57,7 +57,7 @@ pub async fn accept(socket: TcpStream, tls: &Server) -> Result<Stream, Failure> 
     let (socket, mut session) = shake_hands(socket, tls.begin()?.into()).await?;
     let shown = session.connection().peer_certificates();
     (session.principal, session.admitted) =
-        (tls.principal(shown).map_err(Failure::Refused)?, tls.admitted(shown));
+        (tls.principal(shown).map_err(Failure::Rejected)?, tls.admitted(shown));
     Ok(Stream { socket, tls: Some(Box::new(session)) })
 }
 
@@ -75,13 +75,13 @@ pub async fn connect(socket: TcpStream, host: &str, tls: &Client) -> Result<Stre
     Ok(Stream { socket, tls: Some(Box::new(session)) })
 }
 
-/// As [`accept`]; what keeps TLS from coming about is told.
-pub async fn accept_or_tell(socket: TcpStream, tls: &Server, peer: IpAddr) -> Option<Stream> {
+/// As [`accept`]; a handshake failure is logged.
+pub async fn accept_or_log(socket: TcpStream, tls: &Server, peer: IpAddr) -> Option<Stream> {
     // The peer's port is left out, as it is another each time: its next try is no other cause.
     let listener = tls.listener();
     match accept(socket, tls).await {
         Ok(stream) => return Some(stream),
-        Err(Failure::Refused(why)) => audit::log_handshake_failure(listener, peer, &why),
+        Err(Failure::Rejected(why)) => audit::log_handshake_failure(listener, peer, &why),
         // Whoever looks whether the port is open goes away, too.
         Err(Failure::Io(e)) => {
             debug!(listener, %peer, "Connection closed before the SSL handshake: {e}")
@@ -153,7 +153,7 @@ async fn shake_hands(
         }
 
         if let Err(e) = done {
-            // The other side is told why, if it still listens.
+            // The other side is sent the reason, if it still listens.
             _ = session.send(&socket);
             return Err(e.into());
         }

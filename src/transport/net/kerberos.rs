@@ -35,7 +35,7 @@ use crate::{
 const KDC_TIMEOUT: Duration = Duration::from_secs(3);
 /// For one ticket, with all files and KDCs.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(25);
-/// The KDC is not asked for one host more often, however fast connections are retried.
+/// The KDC is not queried for one host more often, however fast connections are retried.
 const FETCH_PAUSE_MS: i64 = 1000;
 const REPLY_BYTES_MAX: usize = 64 * 1024;
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -294,7 +294,7 @@ impl Tickets {
             ));
         }
 
-        // A tool does not retry a failed authentication, so it would never use a late answer.
+        // A tool does not retry a failed authentication, so it would never use a late result.
         super::resolver::await_any(&conf.kdcs(realm)).await;
 
         let last = lock(&self.last_route).clone();

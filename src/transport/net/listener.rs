@@ -22,14 +22,14 @@ use super::{
     ConnInfo, ConnLimits, NetError, Service, congestion,
     conn::{self, Stop},
     descriptors::Descriptors,
-    handshake::{accept_or_tell, revocation},
+    handshake::{accept_or_log, revocation},
     memory::Memory,
     quota::{ConnectionQuota, NoPlace},
     resolver,
     stream::Stream,
 };
 use crate::{
-    sched::{Flow, turn::Turns},
+    sched::{Flow, time_slice::TimeSlices},
     security::tls::Server,
 };
 
@@ -40,7 +40,7 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
-/// What a listener is told.
+/// A listener's configuration.
 #[derive(Debug, Clone)]
 pub struct ListenerConfig {
     /// Its name, as in `listeners`.
@@ -58,7 +58,7 @@ pub struct ListenerConfig {
     /// `vltava.listener.tcp.congestion.control`; `None` leaves it to the system, but for peers on
     /// this machine.
     pub congestion_control: Option<String>,
-    /// The terms of its connections.
+    /// The limits of its connections.
     pub conn: ConnLimits,
     /// How TLS is spoken there; `None` where it is not.
     pub tls: Option<Arc<Server>>,
@@ -140,7 +140,7 @@ impl Listener {
         self.socket
     }
 
-    /// Lets connections in and has `service` answer them, in tasks of the current runtime.
+    /// Lets connections in and has `service` serve them, in tasks of the current runtime.
     #[must_use = "dropping the handle ends the listener and its connections"]
     pub fn serve<S: Service>(self, service: Arc<S>, shared: Shared) -> ListenerHandle {
         let (stop, stopped) = watch::channel(None);
@@ -153,8 +153,8 @@ impl Listener {
 }
 
 /// Serves connections that another accepted: on a controller's listener, those that do not speak
-/// HTTP/2. `address` is where they were accepted; of `config` the name and the terms of connections
-/// count. Where there is TLS, it has begun.
+/// HTTP/2. `address` is where they were accepted; of `config` the name and the limits of
+/// connections count. Where there is TLS, it has begun.
 #[must_use = "dropping the handle ends the connections"]
 pub fn serve_accepted<S: Service>(
     config: ListenerConfig,
@@ -387,7 +387,7 @@ impl Accepting {
         let principal = stream.principal();
         let mut info = ConnInfo { id, listener: Arc::clone(listener), peer, local, principal };
         let has_congestion_control = self.config.congestion_control.is_some();
-        let terms = conn::Terms { limits: self.config.conn, has_congestion_control };
+        let opts = conn::ConnOptions { limits: self.config.conn, has_congestion_control };
         let (stop, tls) = (self.stop.clone(), self.config.tls.clone());
         let (memory, service) = (Arc::clone(&self.shared.memory), Arc::clone(service));
         let place = slot.id();
@@ -397,7 +397,7 @@ impl Accepting {
                 let mut stop = stop.clone();
                 let done = tokio::select! {
                     _ = conn::stopped(&mut stop) => None,
-                    done = Box::pin(accept_or_tell(stream.socket, &tls, peer.ip())) => done,
+                    done = Box::pin(accept_or_log(stream.socket, &tls, peer.ip())) => done,
                 };
                 let Some(done) = done else { return };
                 (info.principal, stream) = (done.principal(), done);
@@ -406,12 +406,12 @@ impl Accepting {
             tokio::select! {
                 biased;
                 () = revoked => {}
-                () = conn::serve(stream, info, service, terms, memory, &slot.idle, stop) => {}
+                () = conn::serve(stream, info, service, opts, memory, &slot.idle, stop) => {}
             }
             drop(slot);
         });
-        let turns = Turns::new(Flow::new());
-        quota.runs(place, self.conns.spawn(async move { turns.run(serving.as_mut()).await }));
+        let slices = TimeSlices::new(Flow::new());
+        quota.runs(place, self.conns.spawn(async move { slices.run(serving.as_mut()).await }));
         None
     }
 

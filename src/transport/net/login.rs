@@ -62,24 +62,24 @@ impl PeerClient {
         };
         let (mut client, mut message) = begun.map_err(NetError::NoToken)?;
         let chosen = SaslHandshakeRequest { mechanism: login.mechanism.name().to_owned() };
-        let answer = self.ask(&chosen, 1).await?;
-        if answer.error_code != ErrorCode::None {
-            let takes = match answer.mechanisms.is_empty() {
+        let response = self.request(&chosen, 1).await?;
+        if response.error_code != ErrorCode::None {
+            let takes = match response.mechanisms.is_empty() {
                 true => "no SASL mechanism".to_owned(),
-                false => format!("{}, but not {}", answer.mechanisms.join(", "), login.mechanism),
+                false => format!("{}, but not {}", response.mechanisms.join(", "), login.mechanism),
             };
             return Err(self.not_in(&login, format!("the server enables {takes}")));
         }
         let lasts_ms = loop {
             let proof = SaslAuthenticateRequest { auth_bytes: message.into() };
-            let answer = self.ask(&proof, 2).await?;
-            if answer.error_code != ErrorCode::None {
-                let why = answer.error_message.unwrap_or_else(|| answer.error_code.to_string());
+            let response = self.request(&proof, 2).await?;
+            if response.error_code != ErrorCode::None {
+                let why = response.error_message.unwrap_or_else(|| response.error_code.to_string());
                 return Err(self.not_in(&login, why));
             }
-            match client.receive(&answer.auth_bytes) {
+            match client.receive(&response.auth_bytes) {
                 Ok(Some(next)) => message = next,
-                Ok(None) => break answer.session_lifetime_ms,
+                Ok(None) => break response.session_lifetime_ms,
                 Err(why) => return Err(self.not_in(&login, why)),
             }
         };
@@ -91,23 +91,23 @@ impl PeerClient {
     /// Gives the connection the permissions of `user`.
     pub(super) async fn act_as(&mut self, user: &ConsoleUser) -> Result<(), NetError> {
         let request = user.request();
-        if self.ask(&request, user.request_version()).await?.error_code == ErrorCode::None {
+        if self.request(&request, user.request_version()).await?.error_code == ErrorCode::None {
             return Ok(());
         }
         let why = "the console can act for users only if its broker is in super.users".to_owned();
         Err(NetError::Login { address: self.address().to_owned(), user: request.principal, why })
     }
 
-    async fn ask<R: Request>(
+    async fn request<R: Request>(
         &mut self,
         request: &R,
         version: i16,
     ) -> Result<R::Response, NetError> {
         let frame = encode_request(0, None, request, version);
-        let frame = frame.map_err(|e| self.bad_answer(e.to_string()))?;
-        let answer = self.call(frame).await?;
-        let decoded = decode_response(&answer, version);
-        decoded.map(|(_, answer)| answer).map_err(|e| self.bad_answer(e.to_string()))
+        let frame = frame.map_err(|e| self.bad_response(e.to_string()))?;
+        let response = self.call(frame).await?;
+        let decoded = decode_response(&response, version);
+        decoded.map(|(_, response)| response).map_err(|e| self.bad_response(e.to_string()))
     }
 
     fn not_in(&self, login: &Login, why: String) -> NetError {

@@ -2,14 +2,14 @@
 //! Uses `base`, `config`, `wire`, `security`, `sched`.
 //!
 //! * [`listener`]: one socket that accepts, its limits, its graceful end.
-//! * `conn`: one task a connection: frames in, answers out in request order.
+//! * `conn`: one task a connection: frames in, responses out in request order.
 //! * [`stream`]: a connection with TLS or without; `handshake` begins TLS, `tls` and `encrypted` speak it.
 //! * [`memory`]: the memory that frames may take, over all connections.
 //! * [`limits`]: the limits of connections, from the configuration.
 //! * [`quota`]: how many connections there may be, and who goes first when there are too many.
 //! * [`descriptors`]: what connections leave to the logs.
 //! * [`credentials`]: how to come in at another node's listener.
-//! * [`tokens`]: what to come in with where tokens are asked for; [`fetch`] has them from elsewhere.
+//! * [`tokens`]: what to come in with where tokens are required; [`fetch`] has them from elsewhere.
 //! * `kerberos`: service tickets from the KDC.
 //! * [`resolver`] looks names up, and [`dial`] connects to their addresses.
 //! * [`peer`]: a client for frames: the self-test of listeners, follower fetch.
@@ -21,11 +21,12 @@
 //!   client is back sooner than an idle core wakes. Meanwhile `SO_RCVLOWAT` hides small requests
 //!   from the reactor, whose needless wake-ups cost a quarter of p50 and p99.
 
+pub mod adaptive_timeout;
 pub mod bucket;
 mod congestion;
 mod conn;
 pub mod credentials;
-pub mod descriptors;
+pub(crate) mod descriptors;
 pub mod dial;
 mod encrypted;
 pub mod fetch;
@@ -37,7 +38,6 @@ mod login;
 pub mod memory;
 mod owed;
 mod pace;
-pub mod patience;
 pub mod peer;
 pub mod quota;
 mod reader;
@@ -55,13 +55,13 @@ pub use credentials::{ConsoleUser, Credentials};
 pub use descriptors::Descriptors;
 pub use fetch::fetch;
 pub use kerberos::Tickets;
-pub use limits::{ConnectionLimits, ListenerLimits};
+pub use limits::ConnectionLimits;
 pub use listener::{Listener, ListenerConfig, ListenerHandle, Shared, serve_accepted};
 pub use login::{begin, nonce};
 pub use memory::Memory;
 pub use peer::{PeerClient, PeerConfig};
 pub use quota::{AddressRates, ConnectionQuota};
-pub use service::{ConnInfo, ConnLimits, Dispatch, Payer, Response, Service};
+pub use service::{ConnInfo, ConnLimits, Dispatch, QuotaAccount, Response, Service};
 pub use steps::Steps;
 pub use stream::Stream;
 pub use tokens::Tokens;
@@ -120,7 +120,7 @@ pub enum NetError {
         /// What the peer said.
         why: String,
     },
-    /// The peer did not answer in time; the connection is of no further use.
+    /// The peer did not respond in time; the connection is of no further use.
     #[error("{address} did not respond within {ms} ms")]
     TimedOut {
         /// Host and port.
@@ -136,9 +136,9 @@ pub enum NetError {
         /// What the system said.
         source: std::io::Error,
     },
-    /// The peer sent what is no answer; the connection is of no further use.
+    /// The peer sent an invalid response; the connection is of no further use.
     #[error("{address} sent {what}")]
-    BadAnswer {
+    BadResponse {
         /// Host and port.
         address: String,
         /// What came.

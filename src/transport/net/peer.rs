@@ -1,5 +1,5 @@
-//! A client for frames: connects, sends requests, awaits answers in order. For the self-test of
-//! listeners, and for what a broker asks of another.
+//! A client for frames: connects, sends requests, awaits responses in order. For the self-test of
+//! listeners, and for requests between brokers.
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
@@ -32,19 +32,19 @@ const SILENCE_MS: u32 = 5_000;
 /// its retry would take just as long.
 const PROGRESS_BYTES: usize = 64 << 10;
 
-/// The terms of a client.
+/// The options of a client.
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
     /// Time to connect, after the name has been looked up.
     pub connect_timeout: Duration,
-    /// Time for an answer to come whole (`request.timeout.ms`).
+    /// Time for a response to come whole (`request.timeout.ms`).
     pub request_timeout: Duration,
-    /// Longest answer, without its length.
+    /// Longest response, without its length.
     pub frame_bytes_max: usize,
     /// Receive buffer of the socket in bytes (`replica.socket.receive.buffer.bytes`); `None`
     /// leaves it to the system.
     pub receive_buffer_bytes: Option<u32>,
-    /// Where the memory of large answers is counted.
+    /// Where the memory of large responses is counted.
     pub memory: Arc<Memory>,
     /// How to come in.
     pub credentials: Credentials,
@@ -53,7 +53,7 @@ pub struct PeerConfig {
 }
 
 impl PeerConfig {
-    /// Ten seconds to connect, thirty for an answer of at most 100 MiB, memory of its own.
+    /// Ten seconds to connect, thirty for a response of at most 100 MiB, memory of its own.
     #[must_use]
     pub fn new() -> Self {
         let frame_bytes_max = 100 * 1024 * 1024;
@@ -83,11 +83,11 @@ pub struct PeerClient {
     stream: Stream,
     reader: FrameReader,
     writer: Writer,
-    /// Correlation ids of the answers that are to come, in order.
+    /// Correlation ids of the responses that are to come, in order.
     awaited: VecDeque<i32>,
     request_timeout: Duration,
     pub(super) credentials: Credentials,
-    /// When to log in anew, where logins end after a time.
+    /// When to log in again, where logins end after a time.
     pub(super) login_due: Option<Instant>,
 }
 
@@ -101,7 +101,7 @@ struct Origin {
 }
 
 impl PeerClient {
-    /// Connects to the first address of `host` that answers, and logs in.
+    /// Connects to the first address of `host` that responds, and logs in.
     ///
     /// # Errors
     /// `Connect` or `Tls`; with a login those of [`PeerClient::call`], too, and `Login`.
@@ -110,7 +110,7 @@ impl PeerClient {
         let host = resolver::unbracketed(host);
         let stream = match Box::pin(open(host, port, config)).await {
             Ok(stream) => stream,
-            Err(Failure::Refused(why)) => return Err(NetError::Tls { address, why }),
+            Err(Failure::Rejected(why)) => return Err(NetError::Tls { address, why }),
             Err(Failure::Io(source)) => return Err(NetError::Connect { address, source }),
         };
 
@@ -147,26 +147,26 @@ impl PeerClient {
         &self.address
     }
 
-    /// Answers that are to come.
+    /// Responses that are to come.
     #[must_use]
     pub fn in_flight(&self) -> usize {
         self.awaited.len()
     }
 
-    /// Sends a request frame, its length in front, and awaits the answer to it: a frame without
+    /// Sends a request frame, its length in front, and awaits the response to it: a frame without
     /// its length, which begins with the correlation id.
     ///
     /// # Errors
-    /// `TimedOut`, `Broken`, `BadAnswer`.
+    /// `TimedOut`, `Broken`, `BadResponse`.
     pub async fn call(&mut self, request: Vec<Chunk>) -> Result<Bytes, NetError> {
         self.send(request).await?;
         self.receive().await
     }
 
-    /// Sends a request frame, its length in front, without awaiting the answer.
+    /// Sends a request frame, its length in front, without awaiting the response.
     ///
     /// # Errors
-    /// `TimedOut`, `Broken`; `BadAnswer` if `request` is no request; `Login`.
+    /// `TimedOut`, `Broken`; `BadResponse` if `request` is no request; `Login`.
     pub async fn send(&mut self, request: Vec<Chunk>) -> Result<(), NetError> {
         if self.awaited.is_empty() && self.origin.watch.has_moved() {
             self.follow_move().await;
@@ -178,7 +178,7 @@ impl PeerClient {
             self.origin.watch = watch;
         }
         let Some(id) = correlation_id(&request) else {
-            return Err(self.bad_answer("nothing: the request has no header".to_owned()));
+            return Err(self.bad_response("nothing: the request has no header".to_owned()));
         };
         self.writer.push(request);
         let within = self.request_timeout;
@@ -190,13 +190,13 @@ impl PeerClient {
         Ok(())
     }
 
-    /// Awaits the answer to the oldest request that has none.
+    /// Awaits the response to the oldest request that has none.
     ///
     /// # Errors
-    /// `TimedOut`, `Broken`; `BadAnswer` if nothing was asked, or another answer comes.
+    /// `TimedOut`, `Broken`; `BadResponse` if nothing was sent, or another response comes.
     pub async fn receive(&mut self) -> Result<Bytes, NetError> {
         let Some(want) = self.awaited.front().copied() else {
-            return Err(self.bad_answer("nothing: no request is awaiting a response".to_owned()));
+            return Err(self.bad_response("nothing: no request is awaiting a response".to_owned()));
         };
         let within = self.request_timeout;
         let frame = loop {
@@ -211,10 +211,8 @@ impl PeerClient {
         self.awaited.pop_front();
         match frame.first_chunk().map(|b| i32::from_be_bytes(*b)) {
             Some(id) if id == want => Ok(frame),
-            id => {
-                Err(self
-                    .bad_answer(format!("a response with correlation ID {id:?} instead of {want}")))
-            }
+            id => Err(self
+                .bad_response(format!("a response with correlation ID {id:?} instead of {want}"))),
         }
     }
 
@@ -235,10 +233,10 @@ impl PeerClient {
     async fn frame(&mut self) -> Result<Bytes, NetError> {
         loop {
             match self.reader.next_frame() {
-                // The budget covers reading; what is kept of the answer is the caller's.
+                // The budget covers reading; what is kept of the response is the caller's.
                 Ok(Some(frame)) => return Ok(frame.bytes),
                 Ok(None) => {}
-                Err(e) => return Err(self.bad_answer(e.to_string())),
+                Err(e) => return Err(self.bad_response(e.to_string())),
             }
             match self.reader.fill(&mut self.stream).await {
                 Ok(0) => return Err(self.broken(io::ErrorKind::UnexpectedEof.into())),
@@ -256,8 +254,8 @@ impl PeerClient {
         NetError::Broken { address: self.address.clone(), source }
     }
 
-    pub(super) fn bad_answer(&self, what: String) -> NetError {
-        NetError::BadAnswer { address: self.address.clone(), what }
+    pub(super) fn bad_response(&self, what: String) -> NetError {
+        NetError::BadResponse { address: self.address.clone(), what }
     }
 }
 
@@ -304,7 +302,7 @@ async fn flush(writer: &mut Writer, stream: &mut Stream) -> io::Result<()> {
         match writer.flush(&stream.socket, stream.tls.as_deref_mut())? {
             Flushed::Done => return Ok(()),
             Flushed::Full => stream.socket.writable().await?,
-            Flushed::Turn => tokio::task::yield_now().await,
+            Flushed::SliceEnded => tokio::task::yield_now().await,
             Flushed::Cold => writer.warm().await?,
         }
     }

@@ -55,7 +55,7 @@ impl Pace {
     }
 }
 
-/// Since when a connection waits for its peer and owes nothing, as its task tells.
+/// Since when a connection waits for its peer and owes nothing, as its task reports.
 #[derive(Debug)]
 pub(super) struct IdleSince {
     born: Instant,
@@ -134,7 +134,7 @@ pub struct ConnectionQuota {
 pub(super) struct Slot {
     quota: Arc<ConnectionQuota>,
     id: u64,
-    /// To be told by the connection's task.
+    /// To be updated by the connection's task.
     pub(super) idle: Arc<IdleSince>,
 }
 
@@ -359,7 +359,7 @@ impl State {
             .values()
             .filter_map(|live| {
                 let (task, since) = (live.task.as_ref()?, live.idle.get()?);
-                // One that was told to end may be here still.
+                // One that was signalled to end may be here still.
                 let weight = weight(live, since).filter(|_| !task.is_finished())?;
                 Some((std::cmp::Reverse(weight), since, task))
             })

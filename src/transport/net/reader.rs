@@ -50,7 +50,7 @@ fn hint(size: i32) -> &'static str {
     }
 }
 
-/// A place in the budget's queue. It outlasts the read that asked for it.
+/// A place in the budget's queue. It outlasts the read that requested it.
 struct Claiming(Pin<Box<dyn Future<Output = Claim> + Send + Sync>>);
 
 impl fmt::Debug for Claiming {
@@ -226,7 +226,7 @@ impl FrameReader {
                 self.buf.extend_from_slice(bytes.get(..n).unwrap_or_default());
                 true
             }
-            // The end and errors show again when the reactor is asked.
+            // The end and errors show again when the reactor is polled.
             _ => false,
         }
     }

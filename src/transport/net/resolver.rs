@@ -1,10 +1,10 @@
 //! Name look-ups that outlive the requests that need them.
 //!
 //! A look-up takes 5 s for each name server that is down, which is longer than most timeouts between
-//! nodes. So it runs on a thread of its own, once for all who ask, and its answer is kept: a retry
+//! nodes. So it runs on a thread of its own, once for all callers, and its result is kept: a retry
 //! finds it, and later connections use it while DNS is slow or fails.
 //!
-//! There is no TTL. While DNS responds within [`WAIT_IF_KNOWN`], every connection has a new answer.
+//! There is no TTL. While DNS responds within [`WAIT_IF_KNOWN`], every connection has a new result.
 //! A DNS client library would not see what `nsswitch.conf` configures.
 
 use std::{
@@ -24,11 +24,11 @@ use tokio::{
 
 use crate::{base::blocking::Mutex, config::load::java, sched::threads::RESOLVER_THREADS};
 
-/// A look-up that takes longer leaves its callers with the previous answer, if there is one.
+/// A look-up that takes longer leaves its callers with the previous result, if there is one.
 const WAIT_IF_KNOWN: Duration = Duration::from_millis(100);
 /// As [`WAIT_IF_KNOWN`], for decisions about access. Well below the timeout of a quorum request.
 const WAIT_FOR_ACCESS: Duration = Duration::from_millis(500);
-/// An outcome is reused for so long, so that retries and strangers cannot multiply queries.
+/// An outcome is reused for so long, so that retries and unknown peers cannot multiply queries.
 const REUSE: Duration = Duration::from_millis(500);
 const PREFETCH_INTERVAL: Duration = Duration::from_secs(30);
 const PREFETCH_RETRY: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ const NO_SUCH_NAME: [&str; 5] = [
     "nodename nor servname provided",
 ];
 
-static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(ask_system));
+static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(query_system));
 /// Overrides the variables of the process.
 static IS_IPV4_ONLY: OnceLock<bool> = OnceLock::new();
 
@@ -67,7 +67,7 @@ pub async fn resolve_current(host: &str, port: u16) -> io::Result<Vec<SocketAddr
 }
 
 /// Whether `address` belongs to `host`, for decisions about access. While DNS is slow or fails, its
-/// last answer applies, also if that was "no such name".
+/// last result applies, also if that was "no such name".
 pub async fn resolves_to(host: &str, address: IpAddr) -> bool {
     SYSTEM.resolves_to(host, address.to_canonical()).await
 }
@@ -142,7 +142,7 @@ pub(super) fn literal(host: &str) -> Option<IpAddr> {
     unbracketed(host).parse().ok()
 }
 
-fn ask_system(host: &str) -> io::Result<Vec<SocketAddr>> {
+fn query_system(host: &str) -> io::Result<Vec<SocketAddr>> {
     let found = (unbracketed(host), 0).to_socket_addrs().map_err(classify)?;
     keep_usable(found, is_ipv4_only())
 }
@@ -408,18 +408,18 @@ pub(super) mod tests {
     /// The resolver is the process's, so each test needs its own name.
     pub(in crate::net) async fn during_slow_look_up<F: Future>(host: &str, work: F) -> F::Output {
         let name = SYSTEM.state.lock().add(host, Instant::now());
-        let answer = async {
+        let response = async {
             tokio::time::pause();
             sleep(Duration::from_secs(15)).await;
             // Paused time would skip to the next timeout while a socket is awaited.
             tokio::time::resume();
             name.send_modify(|name| {
                 name.addresses = vec![SocketAddr::from(([127, 0, 0, 1], 0))];
-                // In the future, so that no real name server is asked.
+                // In the future, so that no real name server is queried.
                 name.ended = Some(Instant::now() + Duration::from_secs(3600));
             });
         };
-        tokio::join!(answer, work).1
+        tokio::join!(response, work).1
     }
 
     fn at(host: u8) -> Vec<SocketAddr> {
@@ -463,7 +463,7 @@ pub(super) mod tests {
         let (resolver, respond) = scripted();
         let admits = |host| resolver.resolves_to("a", at(host)[0].ip());
         // Ends the running look-up, or a new one.
-        let answer = async |outcome| {
+        let reply_to = async |outcome| {
             sleep(REUSE).await;
             let mut name = resolver.look_up("a");
             respond.send(outcome).unwrap();
@@ -471,20 +471,20 @@ pub(super) mod tests {
         };
         let down = || Err(io::Error::other("down"));
 
-        answer(Ok(at(1))).await;
+        reply_to(Ok(at(1))).await;
         sleep(REUSE).await;
         assert!(admits(1).await, "DNS is slow");
         assert_eq!(admits(2).now_or_never(), None, "the name may have moved");
-        answer(down()).await;
+        reply_to(down()).await;
         assert!(admits(1).await, "DNS fails");
 
-        answer(Ok(at(2))).await;
-        assert_eq!(tokio::join!(admits(1), admits(2), answer(Ok(at(2)))), (false, true, ()));
+        reply_to(Ok(at(2))).await;
+        assert_eq!(tokio::join!(admits(1), admits(2), reply_to(Ok(at(2)))), (false, true, ()));
 
-        answer(Err(io::ErrorKind::NotFound.into())).await;
-        answer(down()).await;
-        assert!(!tokio::join!(admits(2), answer(down())).0, "an outage revives no deleted name");
-        answer(Ok(at(2))).await;
+        reply_to(Err(io::ErrorKind::NotFound.into())).await;
+        reply_to(down()).await;
+        assert!(!tokio::join!(admits(2), reply_to(down())).0, "an outage revives no deleted name");
+        reply_to(Ok(at(2))).await;
         assert!(admits(2).await, "the name is back");
     }
 

@@ -1,4 +1,4 @@
-//! What stands on both sides of a connection: the service that answers frames, and the terms under
+//! What stands on both sides of a connection: the service that handles frames, and the limits under
 //! which connections live.
 
 use std::{fmt, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
@@ -21,12 +21,12 @@ pub struct ConnInfo {
     pub peer: SocketAddr,
     /// Our address, as the peer sees it.
     pub local: SocketAddr,
-    /// Who they are by their certificate, where a listener asks for one and not for a login.
+    /// Who they are by their certificate, where a listener requires one and not a login.
     pub principal: Principal,
 }
 
-/// Whose time it is that an answer takes.
-pub trait Payer: fmt::Debug + Send + Sync {
+/// Whose time it is that a response takes.
+pub trait QuotaAccount: fmt::Debug + Send + Sync {
     /// A thread was at work for so long on sending it, or a part of it.
     fn sending_took(&self, busy: Duration);
 }
@@ -40,8 +40,8 @@ pub struct Response {
     pub close_after: bool,
     /// For so long the connection is not read: its client has used up a quota (KIP-219).
     pub pause: Duration,
-    /// Who is told how long sending takes, where that counts.
-    pub payer: Option<Arc<dyn Payer>>,
+    /// Who is charged for how long sending takes, where that counts.
+    pub quota_account: Option<Arc<dyn QuotaAccount>>,
 }
 
 impl From<Vec<Chunk>> for Response {
@@ -50,19 +50,19 @@ impl From<Vec<Chunk>> for Response {
     }
 }
 
-/// An answer that is not there yet.
+/// A response that is not there yet.
 pub type PendingResponse = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// What became of a frame once its first stage ran.
 pub enum Dispatch {
-    /// The answer.
+    /// The response.
     Ready(Response),
-    /// The answer will come. Later frames of the connection are dispatched meanwhile; answers
+    /// The response will come. Later frames of the connection are dispatched meanwhile; responses
     /// leave in request order all the same. Dropped if the connection ends first.
     Pending(PendingResponse),
     /// There is none (Produce with acks=0).
     NoResponse,
-    /// The frame cannot be answered: the connection ends at once.
+    /// The frame cannot be handled: the connection ends at once.
     Close,
 }
 
@@ -77,7 +77,7 @@ impl fmt::Debug for Dispatch {
     }
 }
 
-/// Answers the frames of connections.
+/// Handles the frames of connections.
 pub trait Service: Send + Sync + 'static {
     /// What the service remembers of a connection: its authentication, its client. Dropped when
     /// the connection ends.
@@ -96,24 +96,24 @@ pub trait Service: Send + Sync + 'static {
     /// not wait. `frame` is a request without its length.
     ///
     /// The memory of `frame` is reused as soon as it is dropped; who keeps a part of it beyond the
-    /// answer copies that part.
+    /// response copies that part.
     fn call(&self, conn: &ConnInfo, session: &mut Self::Session, frame: Bytes) -> Dispatch;
 }
 
-/// The terms of one connection.
+/// The limits of one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConnLimits {
     /// `socket.request.max.bytes`: longest frame, without its length.
     pub frame_bytes_max: usize,
     /// `connections.max.idle.ms`: a connection that owes nothing and sends nothing for so long is
-    /// closed, and so is one that takes nothing of an answer for so long.
+    /// closed, and so is one that takes nothing of a response for so long.
     pub idle: Duration,
     /// A frame that has begun must be there within this time, and a second more for each 32 KiB.
     pub frame: Duration,
-    /// Answers that it may owe before it is read no further.
+    /// Responses that it may owe before it is read no further.
     pub in_flight_max: usize,
     /// `vltava.listener.spin.us`: how long a thread may wait awake for the next small request of a
-    /// client that sends it as soon as it has an answer; zero: never.
+    /// client that sends it as soon as it has a response; zero: never.
     pub spin: Duration,
 }
 

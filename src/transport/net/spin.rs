@@ -1,7 +1,8 @@
 //! A short wait on the processor instead of in the kernel. A client that sends its next request as
-//! soon as it has an answer is back within tens of microseconds, less than it takes an idle core to
-//! wake. So a connection that has proved to be such a one is looked at a little longer before its
-//! task goes to sleep, by one thread at most, and giving way to whoever else wants the processor.
+//! soon as it has a response is back within tens of microseconds, less than it takes an idle core
+//! to wake. So a connection that has proved to be such a one is looked at a little longer before
+//! its task goes to sleep, by one thread at most, and giving way to whoever else wants the
+//! processor.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -12,7 +13,7 @@ use tokio::{net::TcpStream, time::Instant};
 
 use super::system;
 
-/// Answers in a row after which the next request came at once, before a wait on the processor is
+/// Responses in a row after which the next request came at once, before a wait on the processor is
 /// tried; after as many failures it is given up.
 const PROOFS: u8 = 8;
 /// Looks at the socket between two looks at the clock.
@@ -21,9 +22,9 @@ const LOOKS: u32 = 4;
 /// More than a small request has.
 const LARGE_BYTES: usize = 32 << 10;
 
-/// Whether the reactor is told of small requests on `socket`. While a connection is looked at, the
-/// thread that waits for all of them would only be woken for nothing, with every request.
-pub(super) fn tell_reactor(socket: &TcpStream, of_small: bool) {
+/// Whether the reactor is notified of small requests on `socket`. While a connection is looked at,
+/// the thread that waits for all of them would only be woken for nothing, with every request.
+pub(super) fn set_reactor_wakeups(socket: &TcpStream, of_small: bool) {
     system::set_low_watermark(socket, if of_small { 1 } else { LARGE_BYTES });
 }
 
@@ -35,19 +36,19 @@ static TAKEN: AtomicBool = AtomicBool::new(false);
 pub(super) struct Spin {
     /// How many of the last requests came at once, at most [`PROOFS`].
     prompt: u8,
-    answered_at: Option<Instant>,
+    responded_at: Option<Instant>,
 }
 
 impl Spin {
     /// All that was owed is sent, and it was little.
-    pub(super) fn answered(&mut self, now: Instant) {
-        self.answered_at = Some(now);
+    pub(super) fn note_response(&mut self, now: Instant) {
+        self.responded_at = Some(now);
     }
 
     /// A request is there. `within` is how long a wait on the processor may take.
     pub(super) fn arrived(&mut self, now: Instant, within: Duration) {
-        let Some(answered) = self.answered_at.take() else { return };
-        if now.saturating_duration_since(answered) <= within {
+        let Some(responded_at) = self.responded_at.take() else { return };
+        if now.saturating_duration_since(responded_at) <= within {
             self.prompt = (self.prompt + 1).min(2 * PROOFS);
         } else {
             self.prompt = self.prompt.saturating_sub(PROOFS / 2);
@@ -56,7 +57,7 @@ impl Spin {
 
     /// Looks for a request with `look`, which says whether one is there, for at most `within`.
     pub(super) fn wait(&self, within: Duration, mut look: impl FnMut() -> bool) -> bool {
-        let proved = self.prompt >= PROOFS && self.answered_at.is_some();
+        let proved = self.prompt >= PROOFS && self.responded_at.is_some();
         if !proved || within.is_zero() || TAKEN.swap(true, Ordering::Acquire) {
             return false;
         }
@@ -87,11 +88,11 @@ mod tests {
         let mut looks = 0;
         assert!(!spin.wait(within, || panic!("nothing is known of it yet")));
         for _ in 0..PROOFS {
-            spin.answered(t0);
+            spin.note_response(t0);
             spin.arrived(t0 + within, within);
         }
         assert!(!spin.wait(within, || panic!("no small answer went before")));
-        spin.answered(t0);
+        spin.note_response(t0);
         assert!(spin.wait(within, || {
             looks += 1;
             looks == 3
@@ -99,10 +100,10 @@ mod tests {
         assert!(!spin.wait(Duration::ZERO, || true), "it may be turned off");
         // It stops being prompt.
         for _ in 0..4 {
-            spin.answered(t0);
+            spin.note_response(t0);
             spin.arrived(t0 + within * 20, within);
         }
-        spin.answered(t0);
+        spin.note_response(t0);
         assert!(!spin.wait(within, || panic!("it is not prompt any more")));
     }
 }

@@ -1,5 +1,6 @@
 //! The timeout of a probe on a new connection. It is short, to skip a frozen peer, and grows with
-//! the measured round trip, so that a distant one can meet it. It tells which step it interrupted.
+//! the measured round trip, so that a distant one can meet it. It reports which step it
+//! interrupted.
 //!
 //! Each client has its own [`Steps`], so no concurrent connection can be blamed.
 

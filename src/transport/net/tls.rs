@@ -25,7 +25,7 @@ use crate::{
 
 /// Bytes that are read from a socket at most at a time: several records.
 const READ_BYTES_MAX: usize = 128 * 1024;
-/// Fewer are not asked for: what is left over waits here.
+/// No read requests fewer: what is left over waits here.
 const READ_BYTES_MIN: usize = 4 * 1024;
 
 thread_local! {
@@ -187,7 +187,7 @@ impl Session {
         self.connection.write_tls(&mut Direct(socket))
     }
 
-    /// Has the other side told that nothing follows.
+    /// Notifies the other side that nothing follows.
     pub(super) fn end(&mut self) {
         self.connection.send_close_notify();
     }

@@ -18,9 +18,10 @@ use crate::{
     security::oauth,
 };
 
-/// An answer is no longer than this, in bytes.
-const ANSWER_MAX: usize = 1024 * 1024;
-/// Where nobody answers, this is waited for before it is tried again, then twice as long, and so on.
+/// A response is no longer than this, in bytes.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+/// Where nobody responds, this is waited for before it is tried again, then twice as long, and so
+/// on.
 const RETRY: Duration = Duration::from_millis(100);
 /// So often it is tried.
 const TRIES: u32 = 5;
@@ -32,7 +33,7 @@ const USABLE_MS_MIN: i64 = 5000;
 
 /// A token and its times, in milliseconds since the Unix epoch.
 #[derive(Clone)]
-struct Held {
+struct CachedToken {
     token: String,
     renewed_from: i64,
     ends: i64,
@@ -43,7 +44,7 @@ pub struct Tokens {
     source: Arc<TokenSource>,
     fs: Arc<dyn Fs>,
     /// Never locked during a request.
-    held: Mutex<Option<Held>>,
+    cached: Mutex<Option<CachedToken>>,
     /// Locked during a refresh, so that there is one at a time.
     refresh: Mutex<()>,
 }
@@ -70,7 +71,7 @@ impl Tokens {
         Some(Arc::new(Self {
             source,
             fs: Arc::clone(fs),
-            held: Mutex::new(None),
+            cached: Mutex::new(None),
             refresh: Mutex::new(()),
         }))
     }
@@ -80,7 +81,8 @@ impl Tokens {
     /// # Errors
     /// Why there is none.
     pub(super) async fn token(self: &Arc<Self>) -> Result<String, String> {
-        // Who asks may not be polled for long, as gRPC's client, while others wait for the same token.
+        // The caller may not be polled for long, as gRPC's client, while others wait for the same
+        // token.
         let this = Arc::clone(self);
         let mut fetched = tokio::spawn(async move { this.renewed().await });
         if let Ok(done) = timeout(REFRESH_WAIT, &mut fetched).await {
@@ -94,8 +96,8 @@ impl Tokens {
     }
 
     async fn usable(&self) -> Option<String> {
-        let held = self.held.lock().await.clone()?;
-        (held.ends.saturating_sub(now_ms()) > USABLE_MS_MIN).then_some(held.token)
+        let cached = self.cached.lock().await.clone()?;
+        (cached.ends.saturating_sub(now_ms()) > USABLE_MS_MIN).then_some(cached.token)
     }
 
     async fn renewed(&self) -> Result<String, String> {
@@ -105,30 +107,31 @@ impl Tokens {
         }
 
         let _refresh = self.refresh.lock().await;
-        let held = self.held.lock().await.clone();
+        let cached = self.cached.lock().await.clone();
         let now = now_ms();
-        if let Some(held) = held.as_ref().filter(|held| now < held.renewed_from) {
-            return Ok(held.token.clone());
+        if let Some(cached) = cached.as_ref().filter(|cached| now < cached.renewed_from) {
+            return Ok(cached.token.clone());
         }
         let url = &self.source.url;
         let why = match self.fetch().await {
             Ok((token, ends)) if now < ends => {
                 // As Kafka's `sasl.login.refresh.window.factor`.
                 let renewed_from = now.saturating_add((ends - now) / 5 * 4);
-                *self.held.lock().await = Some(Held { token: token.clone(), renewed_from, ends });
+                *self.cached.lock().await =
+                    Some(CachedToken { token: token.clone(), renewed_from, ends });
                 return Ok(token);
             }
             Ok(_) => "the token has expired".to_owned(),
             Err(why) => why,
         };
-        match held.as_ref().filter(|held| now < held.ends) {
-            Some(held) => {
+        match cached.as_ref().filter(|cached| now < cached.ends) {
+            Some(cached) => {
                 tracing::warn!(
                     url,
                     "Failed to refresh the OAuth token; using the current one until it expires: \
                      {why}"
                 );
-                Ok(held.token.clone())
+                Ok(cached.token.clone())
             }
             None => Err(format!("failed to get an OAuth token from {url}: {why}")),
         }
@@ -141,25 +144,25 @@ impl Tokens {
             return given(token.expose());
         }
         let Some(client) = &source.client else {
-            let text = fetch::fetch(&source.url, &source.tls, &self.fs, ANSWER_MAX).await?;
+            let text = fetch::fetch(&source.url, &source.tls, &self.fs, RESPONSE_BYTES_MAX).await?;
             return given(String::from_utf8_lossy(&text).trim());
         };
         let (authorization, fields) = oauth::request(client);
         let mut backoff = Backoff::new(RETRY, Duration::MAX);
         for _ in 1..TRIES {
             let pause = backoff.next_delay();
-            match self.ask(&authorization, &fields).await {
+            match self.post(&authorization, &fields).await {
                 Err(Failure::Tls(_) | Failure::Failed(_)) => sleep(pause).await,
-                Err(Failure::Refused(status, _)) if status.is_server_error() => sleep(pause).await,
+                Err(Failure::Rejected(status, _)) if status.is_server_error() => sleep(pause).await,
                 other => return granted(other),
             }
         }
-        granted(self.ask(&authorization, &fields).await)
+        granted(self.post(&authorization, &fields).await)
     }
 
-    async fn ask(&self, authorization: &str, fields: &str) -> Result<Vec<u8>, Failure> {
+    async fn post(&self, authorization: &str, fields: &str) -> Result<Vec<u8>, Failure> {
         let request = Request { authorization: Some(authorization), form: Some(fields) };
-        fetch::send(&self.source.url, request, &self.source.tls, &self.fs, ANSWER_MAX).await
+        fetch::send(&self.source.url, request, &self.source.tls, &self.fs, RESPONSE_BYTES_MAX).await
     }
 }
 
@@ -170,13 +173,13 @@ fn given(token: &str) -> Result<(String, i64), String> {
     if is_opaque { Ok((token.to_owned(), now_ms() + OPAQUE_KEPT_MS)) } else { oauth::issued(token) }
 }
 
-fn granted(answer: Result<Vec<u8>, Failure>) -> Result<(String, i64), String> {
-    match answer {
-        Ok(answer) => oauth::granted(&answer).or_else(|why| {
-            let (token, lifetime_ms) = oauth::granted_opaque(&answer).ok_or(why)?;
+fn granted(response: Result<Vec<u8>, Failure>) -> Result<(String, i64), String> {
+    match response {
+        Ok(response) => oauth::granted(&response).or_else(|why| {
+            let (token, lifetime_ms) = oauth::granted_opaque(&response).ok_or(why)?;
             Ok((token, now_ms().saturating_add(lifetime_ms)))
         }),
-        Err(Failure::Refused(status, answer)) => match oauth::denied(&answer) {
+        Err(Failure::Rejected(status, response)) => match oauth::denied(&response) {
             Some(why) => Err(format!("HTTP status {status}: {why}")),
             None => Err(format!("HTTP status {status}")),
         },
@@ -225,37 +228,39 @@ mod tests {
         let url = format!("http://{}/token", listener.local_addr().unwrap());
         let tokens = tokens(url, Some(client));
         let first = token(600);
-        let answer = format!("{{\"access_token\":\"{first}\",\"expires_in\":600}}");
+        let response = format!("{{\"access_token\":\"{first}\",\"expires_in\":600}}");
         let serves = async {
             serve(&listener, "503 Busy", "").await;
-            serve(&listener, "200 OK", &answer).await
+            serve(&listener, "200 OK", &response).await
         };
-        let (got, asked) = tokio::join!(tokens.token(), serves);
-        assert_eq!(got, Ok(first.clone()));
-        assert!(asked.starts_with("POST /token HTTP/1.1\r\n"), "{asked}");
-        let head = asked.to_ascii_lowercase();
-        assert!(head.contains("content-type: application/x-www-form-urlencoded\r\n"), "{asked}");
-        assert!(asked.contains("Basic YSBiOnMmdA==\r\n"), "{asked}");
+        let (actual, requests) = tokio::join!(tokens.token(), serves);
+        assert_eq!(actual, Ok(first.clone()));
+        assert!(requests.starts_with("POST /token HTTP/1.1\r\n"), "{requests}");
+        let head = requests.to_ascii_lowercase();
+        assert!(head.contains("content-type: application/x-www-form-urlencoded\r\n"), "{requests}");
+        assert!(requests.contains("Basic YSBiOnMmdA==\r\n"), "{requests}");
         assert!(
-            asked.ends_with("\r\n\r\ngrant_type=client_credentials&scope=read+write"),
-            "{asked}"
+            requests.ends_with("\r\n\r\ngrant_type=client_credentials&scope=read+write"),
+            "{requests}"
         );
         assert_eq!(tokens.token().await, Ok(first.clone()), "nobody is asked");
 
         // When most of its time is over, a new one is had; while there is none, the old one is used.
-        tokens.held.lock().await.as_mut().unwrap().renewed_from = 0;
+        tokens.cached.lock().await.as_mut().unwrap().renewed_from = 0;
         let denial = r#"{"error":"invalid_client","error_description":"no such client"}"#;
-        let (got, _) = tokio::join!(tokens.token(), serve(&listener, "401 Unauthorized", denial));
-        assert_eq!(got, Ok(first));
-        *tokens.held.lock().await = None;
-        let (got, _) = tokio::join!(tokens.token(), serve(&listener, "401 Unauthorized", denial));
-        let told = got.unwrap_err();
-        assert!(told.ends_with("401 Unauthorized: invalid_client: no such client"), "{told}");
-        let (got, _) = tokio::join!(tokens.token(), serve(&listener, "200 OK", "{}"));
-        assert!(got.unwrap_err().ends_with("the response has no access_token"));
+        let (actual, _) =
+            tokio::join!(tokens.token(), serve(&listener, "401 Unauthorized", denial));
+        assert_eq!(actual, Ok(first));
+        *tokens.cached.lock().await = None;
+        let (actual, _) =
+            tokio::join!(tokens.token(), serve(&listener, "401 Unauthorized", denial));
+        let error = actual.unwrap_err();
+        assert!(error.ends_with("401 Unauthorized: invalid_client: no such client"), "{error}");
+        let (actual, _) = tokio::join!(tokens.token(), serve(&listener, "200 OK", "{}"));
+        assert!(actual.unwrap_err().ends_with("the response has no access_token"));
         let old = format!("{{\"access_token\":\"{}\"}}", token(-5));
-        let (got, _) = tokio::join!(tokens.token(), serve(&listener, "200 OK", &old));
-        assert!(got.unwrap_err().ends_with("the token has expired"));
+        let (actual, _) = tokio::join!(tokens.token(), serve(&listener, "200 OK", &old));
+        assert!(actual.unwrap_err().ends_with("the token has expired"));
     }
 
     #[tokio::test]
@@ -264,11 +269,12 @@ mod tests {
         let tokens = tokens(format!("http://{}/token", listener.local_addr().unwrap()), None);
         let (old, new) = (token(600), token(1200));
         let ends = now_ms() + 600_000;
-        *tokens.held.lock().await = Some(Held { token: old.clone(), renewed_from: 0, ends });
+        *tokens.cached.lock().await =
+            Some(CachedToken { token: old.clone(), renewed_from: 0, ends });
 
         for _ in 0..2 {
-            let got = timeout(Duration::from_secs(10), tokens.token()).await;
-            assert_eq!(got.unwrap(), Ok(old.clone()));
+            let received = timeout(Duration::from_secs(10), tokens.token()).await;
+            assert_eq!(received.unwrap(), Ok(old.clone()));
         }
 
         serve(&listener, "200 OK", &new).await;

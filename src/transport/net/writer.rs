@@ -1,4 +1,4 @@
-//! Answers into a socket: pieces in memory by vectored writes, long runs of files by `sendfile`,
+//! Responses into a socket: pieces in memory by vectored writes, long runs of files by `sendfile`,
 //! short ones by a copy. Keeps its place when the socket is full. What is not in memory is read by another
 //! thread first, so that who reads old records does not hold up the others.
 
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use super::{stream::write_now, system, tls::Session};
 use crate::{
     base::{blocking, ports::FileSlice},
-    sched::{cold, turn},
+    sched::{cold, time_slice},
     wire::Chunk,
 };
 
@@ -39,7 +39,7 @@ pub(super) enum Flushed {
     /// The socket takes no more for now.
     Full,
     /// There is more to write, but others should run first.
-    Turn,
+    SliceEnded,
     /// The next bytes of a file are on disk only: [`Writer::warm`] waits for them.
     Cold,
 }
@@ -57,7 +57,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Adds the pieces of an answer.
+    /// Adds the pieces of a response.
     pub(super) fn push(&mut self, chunks: Vec<Chunk>) {
         for chunk in chunks {
             let in_memory = |s: &FileSlice| {
@@ -123,8 +123,8 @@ impl Writer {
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e),
             }
-            if !self.queue.is_empty() && turn::is_over() {
-                return Ok(Flushed::Turn);
+            if !self.queue.is_empty() && time_slice::is_over() {
+                return Ok(Flushed::SliceEnded);
             }
         }
     }
@@ -280,7 +280,7 @@ fn copy_step(slice: &FileSlice) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Whether `sendfile` would have to wait for the disk, as far as both ends of its step tell.
+/// Whether `sendfile` would have to wait for the disk, as far as both ends of its step show.
 fn is_cold(slice: &FileSlice) -> bool {
     let last = slice.len.clamp(1, FILE_STEP_BYTES) as u64 - 1;
     let waits = |at| {

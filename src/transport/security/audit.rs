@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    authorizer::{Asker, Decision},
+    authorizer::{Decision, Requester},
     scram,
 };
 use crate::{
@@ -88,7 +88,7 @@ impl Attempt {
                 _ => None,
             },
             Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
-                scram::Asked::read(message).ok().map(|asked| asked.user)
+                scram::ClientFirst::read(message).ok().map(|client_first| client_first.user)
             }
             Mechanism::OauthBearer | Mechanism::Gssapi => None,
         };
@@ -104,7 +104,7 @@ impl Attempt {
 }
 
 /// Logs and counts a failed TLS handshake.
-pub fn log_handshake_failure(listener: &str, peer: IpAddr, reason: &str) {
+pub(crate) fn log_handshake_failure(listener: &str, peer: IpAddr, reason: &str) {
     let message = count_failure(listener, peer, &format!("SSL handshake failed: {reason}"));
     tracing::warn!(target: AUTHENTICATION, listener, mechanism = "SSL", "{message}");
 }
@@ -122,7 +122,7 @@ pub fn count_denial(kind: ResourceKind) {
 
 /// Logs a decision as Kafka's authorizer does, and counts it if it is a denial.
 pub fn log_decision(
-    Asker { principal, host }: Asker<'_>,
+    Requester { principal, host }: Requester<'_>,
     (operation, kind, name): (Operation, ResourceKind, &str),
     request: &dyn Display,
     Decision { allowed, why }: &Decision,

@@ -14,9 +14,9 @@ use crate::{
     },
 };
 
-/// Who asks, and from where.
+/// The principal of a request, and its address.
 #[derive(Debug, Clone, Copy)]
-pub struct Asker<'a> {
+pub struct Requester<'a> {
     /// Who.
     pub principal: &'a Principal,
     /// From where.
@@ -25,7 +25,7 @@ pub struct Asker<'a> {
 
 /// Why something is allowed or not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Why {
+pub enum Reason {
     /// They are one of `super.users`.
     SuperUser,
     /// This rule decided.
@@ -36,7 +36,7 @@ pub enum Why {
     NoRules(bool),
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SuperUser => f.write_str("SuperUser"),
@@ -56,7 +56,7 @@ pub struct Decision {
     /// Whether it may be done.
     pub allowed: bool,
     /// Why.
-    pub why: Why,
+    pub why: Reason,
 }
 
 /// The part that a node's configuration has in it.
@@ -114,14 +114,15 @@ fn is_from(rule: &str, host: IpAddr) -> bool {
     IpNet::new(network, bits).is_ok_and(|network| network.contains(&host))
 }
 
-/// Whether a rule is about who asks.
-fn concerns(acl: &Acl, asker: Asker<'_>, groups: Option<&Groups>) -> bool {
+/// Whether a rule is about the requester.
+fn concerns(acl: &Acl, requester: Requester<'_>, groups: Option<&Groups>) -> bool {
     let is_member = groups.is_some_and(|groups| match acl.permission {
         Permission::Allow => groups.include(&acl.principal),
         Permission::Deny => groups.may_include(&acl.principal),
     });
     let everybody = &*acl.principal.kind == USER && &*acl.principal.name == WILDCARD;
-    (everybody || is_member || acl.principal == *asker.principal) && is_from(&acl.host, asker.host)
+    (everybody || is_member || acl.principal == *requester.principal)
+        && is_from(&acl.host, requester.host)
 }
 
 impl Authorizer {
@@ -158,26 +159,26 @@ impl Authorizer {
         self.super_users.contains(principal)
     }
 
-    /// Whether `asker` may do `operation` to the resource `name` of `kind`.
+    /// Whether `requester` may do `operation` to the resource `name` of `kind`.
     #[must_use]
     pub fn decide<'a>(
         &self,
         acls: &'a Acls,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         kind: ResourceKind,
         name: &str,
     ) -> Decision {
-        if self.super_users.contains(asker.principal) {
-            return Decision { allowed: true, why: Why::SuperUser };
+        if self.super_users.contains(requester.principal) {
+            return Decision { allowed: true, why: Reason::SuperUser };
         }
-        let groups = self.groups_of(asker.principal);
+        let groups = self.groups_of(requester.principal);
         let (mut allows, mut denies, mut any) = (None, None, false);
         let mut consider = |acl: &'a Arc<Acl>| {
             let fits = acl.operation == operation
                 || acl.operation == Operation::All
                 || (acl.permission == Permission::Allow && implies(acl.operation, operation));
-            if !(fits && concerns(acl, asker, groups)) {
+            if !(fits && concerns(acl, requester, groups)) {
                 return;
             }
             match acl.permission {
@@ -185,7 +186,7 @@ impl Authorizer {
                 Permission::Allow => allows.get_or_insert(acl),
             };
         };
-        let own = (&*asker.principal.kind, &*asker.principal.name);
+        let own = (&*requester.principal.kind, &*requester.principal.name);
         acls.patterns_for(kind, name, |rules| {
             any |= !rules.is_empty();
             if self.has_group_lists {
@@ -198,35 +199,35 @@ impl Authorizer {
             }
         });
         match (denies, allows) {
-            (Some(acl), _) => Decision { allowed: false, why: Why::Rule(Arc::clone(acl)) },
-            (None, Some(acl)) => Decision { allowed: true, why: Why::Rule(Arc::clone(acl)) },
-            (None, None) if any => Decision { allowed: false, why: Why::NoRuleAllows },
+            (Some(acl), _) => Decision { allowed: false, why: Reason::Rule(Arc::clone(acl)) },
+            (None, Some(acl)) => Decision { allowed: true, why: Reason::Rule(Arc::clone(acl)) },
+            (None, None) if any => Decision { allowed: false, why: Reason::NoRuleAllows },
             (None, None) => {
                 let allowed = self.open_without_rules;
-                Decision { allowed, why: Why::NoRules(allowed) }
+                Decision { allowed, why: Reason::NoRules(allowed) }
             }
         }
     }
 
-    /// Whether there can be a resource of `kind` that `asker` may do `operation` to
+    /// Whether there can be a resource of `kind` that `requester` may do `operation` to
     /// (`Authorizer.authorizeByResourceType`).
     #[must_use]
     pub fn may_to_any(
         &self,
         acls: &Acls,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         operation: Operation,
         kind: ResourceKind,
     ) -> bool {
         // A name that nobody has rules on.
-        if self.decide(acls, asker, operation, kind, "hardcode").allowed {
+        if self.decide(acls, requester, operation, kind, "hardcode").allowed {
             return true;
         }
         let own = |permission| {
             let fits = move |acl: &&Arc<Acl>| {
                 acl.permission == permission
                     && (acl.operation == Operation::All || acl.operation == operation)
-                    && concerns(acl, asker, self.groups_of(asker.principal))
+                    && concerns(acl, requester, self.groups_of(requester.principal))
             };
             acls.of_kind(kind).filter(fits)
         };
@@ -284,8 +285,8 @@ mod tests {
         topic: &str,
     ) -> bool {
         let (principal, host) = (user.parse().unwrap(), "10.1.2.3".parse().unwrap());
-        let asker = Asker { principal: &principal, host };
-        authorizer.decide(acls, asker, operation, ResourceKind::Topic, topic).allowed
+        let requester = Requester { principal: &principal, host };
+        authorizer.decide(acls, requester, operation, ResourceKind::Topic, topic).allowed
     }
 
     #[test]
@@ -380,9 +381,9 @@ mod tests {
             (&["ALLOW User:a WRITE LITERAL x fd00::/8"], false),
         ] {
             let (principal, host) = (Principal::user("a"), "::1".parse().unwrap());
-            let asker = Asker { principal: &principal, host };
+            let requester = Requester { principal: &principal, host };
             let found =
-                closed.may_to_any(&rules(lines), asker, Operation::Write, ResourceKind::Topic);
+                closed.may_to_any(&rules(lines), requester, Operation::Write, ResourceKind::Topic);
             assert_eq!(found, somewhere, "{lines:?}");
         }
     }

@@ -111,12 +111,13 @@ impl Groups {
 
     /// Whether `principal` is one of these groups.
     #[must_use]
-    pub fn include(&self, principal: &Principal) -> bool {
+    pub(crate) fn include(&self, principal: &Principal) -> bool {
         &*principal.kind == GROUP && self.0.contains(&principal.name)
     }
 
-    /// A sole name such as `Domain Users` cannot be told from a list such as `dev contractors`.
-    /// Rejecting both would lock out users whose provider sends a single group as a string.
+    /// A sole name such as `Domain Users` cannot be distinguished from a list such as
+    /// `dev contractors`. Rejecting both would lock out users whose provider sends a single group
+    /// as a string.
     pub(super) fn possible_lists(&self) -> impl Iterator<Item = &str> {
         let is_sole = self.0.len() == 1;
         self.names().filter(move |name| is_list(name) || (is_sole && name.contains(is_separator)))

@@ -33,8 +33,8 @@ const fn scram_of(mechanism: Mechanism) -> Option<ScramMechanism> {
 /// What a server knows of those who may come.
 #[derive(Debug)]
 pub struct Known<'a> {
-    /// The listener's terms, and users of PLAIN.
-    pub terms: &'a ListenerSasl,
+    /// The listener's options, and users of PLAIN.
+    pub opts: &'a ListenerSasl,
     /// Users of SCRAM, and delegation tokens.
     pub image: &'a Image,
     /// `delegation.token.secret.key`.
@@ -69,21 +69,21 @@ pub enum Progress {
 
 /// Why a login ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    /// What the client is told; nothing if it is empty: it may try again at once.
-    pub told: String,
-    /// What the log tells.
+pub struct AuthFailure {
+    /// The message for the client; nothing if it is empty: it may try again at once.
+    pub client_message: String,
+    /// The reason, for the log.
     pub why: String,
 }
 
-impl Refusal {
-    /// Most mechanisms tell clients nothing of the reason (`SaslServerAuthenticator`).
-    fn untold(why: &dyn std::fmt::Display, mechanism: Mechanism) -> Self {
-        let told = format!(
+impl AuthFailure {
+    /// Most mechanisms give clients no reason (`SaslServerAuthenticator`).
+    fn without_reason(why: &dyn std::fmt::Display, mechanism: Mechanism) -> Self {
+        let client_message = format!(
             "Authentication failed during authentication due to invalid credentials with SASL \
              mechanism {mechanism}"
         );
-        Self { told, why: why.to_string() }
+        Self { client_message, why: why.to_string() }
     }
 }
 
@@ -91,10 +91,10 @@ impl Refusal {
 #[derive(Debug)]
 pub struct Exchange {
     mechanism: Mechanism,
-    /// Who answers a challenge of SCRAM, and the challenge.
+    /// Who responds to a challenge of SCRAM, and the challenge.
     challenged: Option<(Identity, scram::Challenge)>,
-    /// Why a token did not do, which is told when the client has taken note of it.
-    refused: Option<Refusal>,
+    /// Why a token did not do, which is reported when the client has taken note of it.
+    refused: Option<AuthFailure>,
     needs_jwks_reload: bool,
     /// The provider's response about the token of the next message, or why there is none.
     introspected: Option<Result<Vec<u8>, String>>,
@@ -152,11 +152,12 @@ impl Exchange {
         self.needs_jwks_reload
     }
 
-    /// The token of `message`, if its provider must be asked before [`Exchange::receive`] takes it.
+    /// The token of `message`, if its provider must be queried before [`Exchange::receive`] takes
+    /// it.
     #[must_use]
-    pub fn token_to_introspect(&self, message: &[u8], terms: &ListenerSasl) -> Option<String> {
+    pub fn token_to_introspect(&self, message: &[u8], opts: &ListenerSasl) -> Option<String> {
         const MESSAGE_BYTES_MAX: usize = 64 * 1024;
-        terms.tokens.as_ref()?.introspection()?;
+        opts.tokens.as_ref()?.introspection()?;
         let is_first = self.mechanism == Mechanism::OauthBearer && self.refused.is_none();
         let (_, token) = oauth::token_of(message).ok().filter(|_| is_first)?;
         (message.len() <= MESSAGE_BYTES_MAX).then(|| token.to_owned())
@@ -176,7 +177,7 @@ impl Exchange {
         message: &[u8],
         known: &Known<'_>,
         nonce: &str,
-    ) -> Result<Progress, Refusal> {
+    ) -> Result<Progress, AuthFailure> {
         let mechanism = self.mechanism;
         if mechanism == Mechanism::OauthBearer {
             return self.bearer(message, known);
@@ -185,32 +186,33 @@ impl Exchange {
             return self.ticket(message, known, nonce);
         }
         let Some(scram) = scram_of(mechanism) else {
-            let user = plain::user(&known.terms.users, message).map_err(|e| {
-                let told = e.to_string();
-                Refusal { why: told.clone(), told }
+            let user = plain::user(&known.opts.users, message).map_err(|e| {
+                let client_message = e.to_string();
+                AuthFailure { why: client_message.clone(), client_message }
             })?;
             let principal = Principal::user(user);
             let identity = Identity { principal, by_token: false, until_ms: None };
             return Ok(Progress::In(identity, Vec::new()));
         };
-        let refusal = |why: scram::Refused| {
-            let mut refusal = Refusal::untold(&why, mechanism);
+        let rejection = |why: scram::AuthError| {
+            let mut rejection = AuthFailure::without_reason(&why, mechanism);
             // It reveals nothing about users, and a correct password would otherwise look wrong.
-            if why == scram::Refused::LegacyNonce {
-                refusal.told = format!("Authentication failed: {why}");
+            if why == scram::AuthError::LegacyNonce {
+                rejection.client_message = format!("Authentication failed: {why}");
             }
-            refusal
+            rejection
         };
         if let Some((identity, challenge)) = self.challenged.take() {
-            let last = challenge.answer(message).map_err(refusal)?;
+            let last = challenge.verify(message).map_err(rejection)?;
             return Ok(Progress::In(identity, last));
         }
-        let asked = scram::Asked::read(message).map_err(refusal)?;
-        let (identity, credential) = who(&asked, known, scram);
-        // Made for known users too, so that both answers take the same time.
-        let decoy = decoy::decoy(scram, &decoy::key(known.image), &asked.user, known.image.scram());
+        let client_first = scram::ClientFirst::read(message).map_err(rejection)?;
+        let (identity, credential) = who(&client_first, known, scram);
+        // Made for known users too, so that both responses take the same time.
+        let decoy =
+            decoy::decoy(scram, &decoy::key(known.image), &client_first.user, known.image.scram());
         let (challenge, message) =
-            scram::Challenge::with_decoy(scram, &asked, credential, nonce, decoy);
+            scram::Challenge::with_decoy(scram, &client_first, credential, nonce, decoy);
         self.challenged = Some((identity, challenge.with_legacy_nonce(self.accepts_legacy_nonce)));
         Ok(Progress::Goes(message))
     }
@@ -222,9 +224,9 @@ impl Exchange {
         message: &[u8],
         known: &Known<'_>,
         nonce: &str,
-    ) -> Result<Progress, Refusal> {
+    ) -> Result<Progress, AuthFailure> {
         let tickets = known.tickets.as_ref().ok_or_else(|| {
-            Refusal::untold(&"the keytab has not been loaded yet", self.mechanism)
+            AuthFailure::without_reason(&"the keytab has not been loaded yet", self.mechanism)
         })?;
         match self.kerberos.receive(message, tickets, known.now_ms, nonce) {
             Ok(Step::Goes(message)) => Ok(Progress::Goes(message)),
@@ -234,33 +236,34 @@ impl Exchange {
                 Ok(Progress::In(identity, Vec::new()))
             }
             Err(why) => {
-                let refusal = Refusal::untold(&why, self.mechanism);
-                let told = if why.is_for_now() { String::new() } else { refusal.told };
-                Err(Refusal { told, ..refusal })
+                let rejection = AuthFailure::without_reason(&why, self.mechanism);
+                let client_message =
+                    if why.is_for_now() { String::new() } else { rejection.client_message };
+                Err(AuthFailure { client_message, ..rejection })
             }
         }
     }
 
-    /// A token that does not do is first answered with why, and refused after the client's next message
-    /// (RFC 7628, section 3.2.3).
-    fn bearer(&mut self, message: &[u8], known: &Known<'_>) -> Result<Progress, Refusal> {
+    /// A token that does not do first gets the reason, and is rejected after the client's next
+    /// message (RFC 7628, section 3.2.3).
+    fn bearer(&mut self, message: &[u8], known: &Known<'_>) -> Result<Progress, AuthFailure> {
         self.needs_jwks_reload = false;
-        if let Some(refusal) = self.refused.take() {
-            return Err(refusal);
+        if let Some(rejection) = self.refused.take() {
+            return Err(rejection);
         }
         // Clients treat a rejection as fatal, so while the provider fails they are only disconnected.
-        let response = self.introspected.take().transpose().map_err(|why| Refusal {
-            told: String::new(),
+        let response = self.introspected.take().transpose().map_err(|why| AuthFailure {
+            client_message: String::new(),
             why: format!("token introspection failed: {why}"),
         })?;
         let checked = oauth::token_of(message).and_then(|(acts_for, token)| {
-            let terms = known.terms.tokens.as_ref().ok_or(oauth::Refused::Malformed(""))?;
+            let opts = known.opts.tokens.as_ref().ok_or(oauth::AuthError::Malformed(""))?;
             let (user, until) = match &response {
-                Some(response) => oauth::introspection::validate(response, terms, known.now_ms)?,
-                None => oauth::check(token, terms, known.issuer, known.now_ms)?,
+                Some(response) => oauth::introspection::validate(response, opts, known.now_ms)?,
+                None => oauth::check(token, opts, known.issuer, known.now_ms)?,
             };
             if !acts_for.is_empty() && acts_for != user {
-                return Err(oauth::Refused::ForAnother);
+                return Err(oauth::AuthError::ForAnother);
             }
 
             if let Some(claim) = &self.groups_claim {
@@ -268,8 +271,9 @@ impl Exchange {
                     Some(response) => serde_json::from_slice(response).ok(),
                     None => oauth::claims_of(token),
                 };
-                let claims = claims.ok_or(oauth::Refused::Token("its claims are not JSON"))?;
-                self.groups = Groups::of_claims(&claims, claim).map_err(oauth::Refused::Claims)?;
+                let claims = claims.ok_or(oauth::AuthError::Token("its claims are not JSON"))?;
+                self.groups =
+                    Groups::of_claims(&claims, claim).map_err(oauth::AuthError::Claims)?;
             }
             Ok((user, until))
         });
@@ -280,16 +284,20 @@ impl Exchange {
                 Ok(Progress::In(identity, Vec::new()))
             }
             // The token may be valid, so the client is only disconnected here too.
-            Err(oauth::Refused::UnknownKey(_)) if known.issuer.is_missing() => {
+            Err(oauth::AuthError::UnknownKey(_)) if known.issuer.is_missing() => {
                 self.needs_jwks_reload = true;
-                Err(Refusal { told: String::new(), why: "the JWKS has not been loaded yet".into() })
+                Err(AuthFailure {
+                    client_message: String::new(),
+                    why: "the JWKS has not been loaded yet".into(),
+                })
             }
             Err(why) => {
                 let Some(status) = why.status() else {
-                    return Err(Refusal::untold(&why, self.mechanism));
+                    return Err(AuthFailure::without_reason(&why, self.mechanism));
                 };
                 self.needs_jwks_reload = why.suggests_new_key();
-                self.refused = Some(Refusal { told: status.to_owned(), why: why.to_string() });
+                self.refused =
+                    Some(AuthFailure { client_message: status.to_owned(), why: why.to_string() });
                 Ok(Progress::Goes(status.as_bytes().to_vec()))
             }
         }
@@ -299,13 +307,18 @@ impl Exchange {
 type Credential = Option<Arc<crate::metadata::credentials::ScramCredential>>;
 
 /// As whom they will be in, and by what.
-fn who(asked: &scram::Asked, known: &Known<'_>, scram: ScramMechanism) -> (Identity, Credential) {
-    if !asked.by_token {
-        let principal = Principal::user(asked.user.as_str());
-        let credential = known.image.scram().get(&asked.user, scram).map(Arc::clone);
+fn who(
+    client_first: &scram::ClientFirst,
+    known: &Known<'_>,
+    scram: ScramMechanism,
+) -> (Identity, Credential) {
+    if !client_first.by_token {
+        let principal = Principal::user(client_first.user.as_str());
+        let credential = known.image.scram().get(&client_first.user, scram).map(Arc::clone);
         return (Identity { principal, by_token: false, until_ms: None }, credential);
     }
-    let token = known.image.tokens().get(&asked.user).filter(|t| t.expires_ms > known.now_ms);
+    let token =
+        known.image.tokens().get(&client_first.user).filter(|t| t.expires_ms > known.now_ms);
     let Some((key, token)) = known.token_key.zip(token) else {
         let principal = Principal::anonymous();
         return (Identity { principal, by_token: true, until_ms: None }, None);
@@ -379,7 +392,7 @@ impl Client {
     pub fn receive(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match &mut self.0 {
             Rounds::None if message.is_empty() => Ok(None),
-            // Of a token that does not do; the next answer refuses it.
+            // Of a token that does not do; the next response rejects it.
             Rounds::None => Ok(Some(vec![1])),
             Rounds::Scram(scram) => scram.receive(message).map_err(|e| e.to_string()),
             Rounds::Kerberos(initiator) => initiator.receive(message),

@@ -8,7 +8,7 @@ use crate::config::{jaas::Secret, sasl::Login};
 
 /// A login that is not one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum AuthError {
     /// The message is none of PLAIN.
     #[error("Invalid SASL/PLAIN response: expected 3 tokens, got {0}")]
     Parts(usize),
@@ -21,7 +21,7 @@ pub enum Refused {
     /// No password.
     #[error("Authentication failed: password not specified")]
     NoPassword,
-    /// Nobody of that name, or another password: who asks is not told which.
+    /// Nobody of that name, or another password: the client does not learn which.
     #[error("Authentication failed: Invalid username or password")]
     Wrong,
     /// Acting for somebody else is not offered.
@@ -42,24 +42,24 @@ pub fn message(login: &Login) -> Vec<u8> {
 ///
 /// # Errors
 /// Why not.
-pub fn user<'a>(users: &BTreeMap<String, Secret>, message: &'a [u8]) -> Result<&'a str, Refused> {
-    let text = str::from_utf8(message).map_err(|_| Refused::NoText)?;
+pub fn user<'a>(users: &BTreeMap<String, Secret>, message: &'a [u8]) -> Result<&'a str, AuthError> {
+    let text = str::from_utf8(message).map_err(|_| AuthError::NoText)?;
     let parts: Vec<&str> = text.split('\0').collect();
-    let [acts_for, user, password] = parts[..] else { return Err(Refused::Parts(parts.len())) };
+    let [acts_for, user, password] = parts[..] else { return Err(AuthError::Parts(parts.len())) };
     if user.is_empty() {
-        return Err(Refused::NoUser);
+        return Err(AuthError::NoUser);
     }
     if password.is_empty() {
-        return Err(Refused::NoPassword);
+        return Err(AuthError::NoPassword);
     }
     // For a name that nobody has the password is compared, too: it takes as long.
     let known = users.get(user);
     let same = is_same(known.map_or(user, Secret::expose).as_bytes(), password.as_bytes());
     if !(same && known.is_some()) {
-        return Err(Refused::Wrong);
+        return Err(AuthError::Wrong);
     }
     if !(acts_for.is_empty() || acts_for == user) {
-        return Err(Refused::ForAnother);
+        return Err(AuthError::ForAnother);
     }
     Ok(user)
 }
@@ -76,19 +76,19 @@ mod tests {
             ("\0alice\0x y", Ok("alice")),
             ("alice\0alice\0x y", Ok("alice")),
             ("\0böb\0ß", Ok("böb")),
-            ("\0alice\0x z", Err(Refused::Wrong)),
-            ("\0alice\0x yx y", Err(Refused::Wrong)),
-            ("\0alice\0x", Err(Refused::Wrong)),
-            ("\0carol\0carol", Err(Refused::Wrong)),
-            ("böb\0alice\0x y", Err(Refused::ForAnother)),
-            ("\0\0x", Err(Refused::NoUser)),
-            ("\0alice\0", Err(Refused::NoPassword)),
-            ("alice\0x y", Err(Refused::Parts(2))),
-            ("\0alice\0x y\0", Err(Refused::Parts(4))),
+            ("\0alice\0x z", Err(AuthError::Wrong)),
+            ("\0alice\0x yx y", Err(AuthError::Wrong)),
+            ("\0alice\0x", Err(AuthError::Wrong)),
+            ("\0carol\0carol", Err(AuthError::Wrong)),
+            ("böb\0alice\0x y", Err(AuthError::ForAnother)),
+            ("\0\0x", Err(AuthError::NoUser)),
+            ("\0alice\0", Err(AuthError::NoPassword)),
+            ("alice\0x y", Err(AuthError::Parts(2))),
+            ("\0alice\0x y\0", Err(AuthError::Parts(4))),
         ] {
             assert_eq!(user(&users, message.as_bytes()), found, "{message:?}");
         }
-        assert_eq!(user(&users, b"\0\xff\0x"), Err(Refused::NoText));
+        assert_eq!(user(&users, b"\0\xff\0x"), Err(AuthError::NoText));
         let login = Login::plain("alice", "x y");
         assert_eq!(user(&users, &message(&login)), Ok("alice"));
     }

@@ -213,7 +213,7 @@ impl Quotas {
         (limit < 1e15).then_some((limit * whole.as_secs_f64()).max(1.0) as usize)
     }
 
-    /// Counts `amount`, and tells how long the client has to pause for it.
+    /// Counts `amount`, and returns how long the client has to pause for it.
     pub fn record(
         &self,
         limits: &ClientQuotas,
@@ -307,17 +307,17 @@ mod tests {
         assert_eq!(of("b", "c", Limited::Requests), None);
     }
 
-    /// A client that pauses as it is told keeps to its limit.
+    /// A client that pauses as instructed keeps to its limit.
     #[test]
     fn a_client_that_obeys_is_held_to_its_limit() {
         let limits = quotas(&[(Some(Some("a")), None, Limited::Produce, 1000.0)]);
         let (user, client): (Arc<str>, Arc<str>) = ("a".into(), "c".into());
         let quotas = Quotas::default();
         let (mut now, mut sent) = (Mono::default(), 0.0);
-        let ask =
+        let send =
             |amount, now| quotas.record(&limits, (&user, &client), Limited::Produce, amount, now);
         while now < Mono::default().after(Duration::from_secs(60)) {
-            let pause = ask(700.0, now);
+            let pause = send(700.0, now);
             sent += 700.0;
             now = now.after(pause + Duration::from_millis(5));
         }
@@ -331,9 +331,9 @@ mod tests {
         let (user, client): (Arc<str>, Arc<str>) = ("a".into(), "c".into());
         let quotas = Quotas::default();
         let now = Mono::default();
-        let ask = |count, now| quotas.mutate(&limits, (&user, &client), count, now);
-        assert_eq!(ask(15.0, now), Ok(Duration::from_secs(4)));
-        assert_eq!(ask(1.0, now), Err(Duration::from_secs(4)));
-        assert_eq!(ask(1.0, now.after(Duration::from_secs(5))), Ok(Duration::ZERO));
+        let send = |count, now| quotas.mutate(&limits, (&user, &client), count, now);
+        assert_eq!(send(15.0, now), Ok(Duration::from_secs(4)));
+        assert_eq!(send(1.0, now), Err(Duration::from_secs(4)));
+        assert_eq!(send(1.0, now.after(Duration::from_secs(5))), Ok(Duration::ZERO));
     }
 }

@@ -22,9 +22,9 @@ const BY_TOKEN: &str = "tokenauth=true";
 /// The key that admits librdkafka before 2.6.1.
 pub const LEGACY_NONCE: &str = "vltava.sasl.scram.legacy.nonce.enable";
 
-/// Why an exchange ended. Who logs in is not told; the log is.
+/// Why an exchange ended. It is logged, not sent to the client.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum AuthError {
     /// A message that is none of SCRAM.
     #[error("the {0} message is malformed")]
     Malformed(&'static str),
@@ -156,7 +156,7 @@ fn unescaped(name: &str) -> Option<String> {
 
 /// Who wants to log in, by the client's first message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct ClientFirst {
     /// The user, or the token's id.
     pub user: String,
     /// Whether it is a delegation token.
@@ -166,13 +166,13 @@ pub struct Asked {
     bare: String,
 }
 
-impl Asked {
+impl ClientFirst {
     /// Reads the client's first message.
     ///
     /// # Errors
     /// `Malformed`, `ChannelBinding`, `ForAnother`.
-    pub fn read(message: &[u8]) -> Result<Self, Refused> {
-        let malformed = Refused::Malformed("first");
+    pub fn read(message: &[u8]) -> Result<Self, AuthError> {
+        let malformed = AuthError::Malformed("first");
         let text = str::from_utf8(message).map_err(|_| malformed.clone())?;
         let mut parts = text.splitn(3, ',');
         let (Some(flag), Some(acts_for), Some(bare)) = (parts.next(), parts.next(), parts.next())
@@ -181,7 +181,7 @@ impl Asked {
         };
         match flag {
             "n" => {}
-            _ if flag == "y" || flag.starts_with("p=") => return Err(Refused::ChannelBinding),
+            _ if flag == "y" || flag.starts_with("p=") => return Err(AuthError::ChannelBinding),
             _ => return Err(malformed),
         }
         // A mandatory extension (`m=`) before the name fails here, as RFC 5802, section 5.1 demands.
@@ -198,14 +198,14 @@ impl Asked {
             None => return Err(malformed),
         };
         if !(acts_for.is_empty() || acts_for == user) {
-            return Err(Refused::ForAnother);
+            return Err(AuthError::ForAnother);
         }
         let by_token = rest.split(',').any(|extension| extension.eq_ignore_ascii_case(BY_TOKEN));
         Ok(Self { user, by_token, nonce: nonce.to_owned(), header, bare: bare.to_owned() })
     }
 }
 
-/// A server that has asked for the proof.
+/// A server that has requested the proof.
 #[derive(Debug)]
 pub struct Challenge {
     mechanism: ScramMechanism,
@@ -221,24 +221,24 @@ pub struct Challenge {
 }
 
 impl Challenge {
-    /// Asks who wants to log in for their proof, known or not: the message, and what checks it.
+    /// Challenges a user for the proof, known or not: the message, and what checks it.
     /// `nonce` is new each time; `key` a secret that all nodes have.
     #[must_use]
     pub fn new(
         mechanism: ScramMechanism,
-        asked: &Asked,
+        client_first: &ClientFirst,
         known: Option<Arc<ScramCredential>>,
         nonce: &str,
         key: &[u8],
     ) -> (Self, Vec<u8>) {
-        let decoy = decoy(mechanism, key, &asked.user, &ScramCredentials::default());
-        Self::with_decoy(mechanism, asked, known, nonce, decoy)
+        let decoy = decoy(mechanism, key, &client_first.user, &ScramCredentials::default());
+        Self::with_decoy(mechanism, client_first, known, nonce, decoy)
     }
 
     /// The same, with the credential that is shown if the user is unknown.
     pub(super) fn with_decoy(
         mechanism: ScramMechanism,
-        asked: &Asked,
+        client_first: &ClientFirst,
         known: Option<Arc<ScramCredential>>,
         nonce: &str,
         decoy: ScramCredential,
@@ -246,17 +246,17 @@ impl Challenge {
         let known = known.filter(|c| c.iterations >= ITERATIONS_MIN);
         let is_known = known.is_some();
         let credential = known.unwrap_or_else(|| Arc::new(decoy));
-        let nonce = format!("{}{nonce}", asked.nonce);
+        let nonce = format!("{}{nonce}", client_first.nonce);
         let salt = STANDARD.encode(&credential.salt);
         let message = format!("r={nonce},s={salt},i={}", credential.iterations);
-        let spoken = format!("{},{message}", asked.bare);
-        let header = asked.header.clone();
+        let spoken = format!("{},{message}", client_first.bare);
+        let header = client_first.header.clone();
         let challenge = Self {
             mechanism,
             credential,
             is_known,
             header,
-            client_nonce: asked.nonce.clone(),
+            client_nonce: client_first.nonce.clone(),
             nonce,
             accepts_legacy_nonce: false,
             spoken,
@@ -273,8 +273,8 @@ impl Challenge {
     ///
     /// # Errors
     /// `Malformed`, `Nonce`, `LegacyNonce`, `Wrong`.
-    pub fn answer(&self, message: &[u8]) -> Result<Vec<u8>, Refused> {
-        let malformed = Refused::Malformed("final");
+    pub fn verify(&self, message: &[u8]) -> Result<Vec<u8>, AuthError> {
+        let malformed = AuthError::Malformed("final");
         let text = str::from_utf8(message).map_err(|_| malformed.clone())?;
         let (unsigned, proof) = text.rsplit_once(",p=").ok_or_else(|| malformed.clone())?;
         let ([binding, nonce], extensions) =
@@ -288,10 +288,10 @@ impl Challenge {
         }
         match nonce.strip_suffix(&self.nonce) {
             Some("") => {}
-            Some(prefix) if prefix != self.client_nonce => return Err(Refused::Nonce),
+            Some(prefix) if prefix != self.client_nonce => return Err(AuthError::Nonce),
             Some(_) if self.accepts_legacy_nonce => {}
-            Some(_) => return Err(Refused::LegacyNonce),
-            None => return Err(Refused::Nonce),
+            Some(_) => return Err(AuthError::LegacyNonce),
+            None => return Err(AuthError::Nonce),
         }
         if proof.len() != self.mechanism.key_len() {
             return Err(malformed);
@@ -303,7 +303,7 @@ impl Challenge {
         let fits = is_same(&self.credential.stored_key, &hash.digest(&client_key));
         let proven = hash.sign(&self.credential.server_key, spoken.as_bytes());
         if !(fits && self.is_known) {
-            return Err(Refused::Wrong);
+            return Err(AuthError::Wrong);
         }
         Ok(format!("v={}", STANDARD.encode(proven)).into_bytes())
     }
@@ -316,7 +316,7 @@ pub struct Client {
     password: Secret,
     nonce: String,
     bare: String,
-    /// What the server has to answer in the end.
+    /// What the server has to send in the end.
     wanted: Option<Vec<u8>>,
 }
 
@@ -336,21 +336,21 @@ impl Client {
     ///
     /// # Errors
     /// `Malformed`, `Nonce`, `Iterations`, `Server`.
-    pub fn receive(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, Refused> {
+    pub fn receive(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, AuthError> {
         if let Some(wanted) = &self.wanted {
-            return if is_same(wanted, message) { Ok(None) } else { Err(Refused::Server) };
+            return if is_same(wanted, message) { Ok(None) } else { Err(AuthError::Server) };
         }
-        let malformed = Refused::Malformed("server's first");
+        let malformed = AuthError::Malformed("server's first");
         let text = str::from_utf8(message).map_err(|_| malformed.clone())?;
         let ([nonce, salt, rounds], _) =
             fields(text, ["r", "s", "i"]).ok_or_else(|| malformed.clone())?;
         let salt = STANDARD.decode(salt).map_err(|_| malformed.clone())?;
         let rounds: u32 = rounds.parse().map_err(|_| malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err(Refused::Nonce);
+            return Err(AuthError::Nonce);
         }
         if !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(&rounds) {
-            return Err(Refused::Iterations(rounds));
+            return Err(AuthError::Iterations(rounds));
         }
         let hash = Hash::of(self.mechanism);
         let salted = salted(self.mechanism, &self.password, &salt, rounds);
@@ -395,20 +395,20 @@ mod tests {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
         let salted = salted(mechanism, &Secret::new("pencil"), &salt, 4096);
         let known = Some(Arc::new(credential(mechanism, &salted, &salt, 4096)));
-        let asked = Asked::read(&first).unwrap();
+        let client_first = ClientFirst::read(&first).unwrap();
         let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let (challenge, asks) = Challenge::new(mechanism, &asked, known, nonce, b"");
+        let (challenge, server_first) = Challenge::new(mechanism, &client_first, known, nonce, b"");
         assert_eq!(
-            String::from_utf8(asks.clone()).unwrap(),
+            String::from_utf8(server_first.clone()).unwrap(),
             "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
         );
-        let proof = client.receive(&asks).unwrap().unwrap();
+        let proof = client.receive(&server_first).unwrap().unwrap();
         assert_eq!(
             String::from_utf8(proof.clone()).unwrap(),
             "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
              p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
         );
-        let last = challenge.answer(&proof).unwrap();
+        let last = challenge.verify(&proof).unwrap();
         assert_eq!(last, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
         assert_eq!(client.receive(&last), Ok(None));
     }
@@ -419,20 +419,21 @@ mod tests {
             let run = |user: &str, password: &str, known: Option<Arc<ScramCredential>>| {
                 let (mut client, first) =
                     Client::new(mechanism, &login(user, password), "abc".to_owned());
-                let asked = Asked::read(&first).unwrap();
-                assert_eq!(asked.user, user);
-                let (challenge, asks) = Challenge::new(mechanism, &asked, known, "def", b"key");
-                let proof = client.receive(&asks).unwrap().unwrap();
-                let last = challenge.answer(&proof);
-                (asks, last.map(|last| client.receive(&last)))
+                let client_first = ClientFirst::read(&first).unwrap();
+                assert_eq!(client_first.user, user);
+                let (challenge, server_first) =
+                    Challenge::new(mechanism, &client_first, known, "def", b"key");
+                let proof = client.receive(&server_first).unwrap().unwrap();
+                let last = challenge.verify(&proof);
+                (server_first, last.map(|last| client.receive(&last)))
             };
             let known = || Some(stored(mechanism, "s=e,cret"));
             assert_eq!(run("a,b=c", "s=e,cret", known()).1, Ok(Ok(None)));
-            assert_eq!(run("alice", "other", known()).1, Err(Refused::Wrong));
-            let (asked_first, refused) = run("nobody", "x", None);
-            assert_eq!(refused, Err(Refused::Wrong));
-            assert_eq!(run("nobody", "y", None).0, asked_first, "the same salt each time");
-            assert_ne!(run("somebody", "y", None).0, asked_first);
+            assert_eq!(run("alice", "other", known()).1, Err(AuthError::Wrong));
+            let (first_challenge, refused) = run("nobody", "x", None);
+            assert_eq!(refused, Err(AuthError::Wrong));
+            assert_eq!(run("nobody", "y", None).0, first_challenge, "the same salt each time");
+            assert_ne!(run("somebody", "y", None).0, first_challenge);
         }
     }
 
@@ -440,9 +441,9 @@ mod tests {
     fn the_nonce_of_old_librdkafka_needs_the_key() {
         let mechanism = ScramMechanism::Sha256;
         let run = |enabled: bool, nonce: &str, password: &str| {
-            let asked = Asked::read(b"n,,n=a,r=x").unwrap();
+            let client_first = ClientFirst::read(b"n,,n=a,r=x").unwrap();
             let (challenge, _) =
-                Challenge::new(mechanism, &asked, Some(stored(mechanism, "p")), "y", b"");
+                Challenge::new(mechanism, &client_first, Some(stored(mechanism, "p")), "y", b"");
             let (hash, unsigned) = (Hash::of(mechanism), format!("c=biws,r={nonce}"));
             let salted = salted(mechanism, &Secret::new(password), b"salt", 4096);
             let key = hash.sign(&salted, b"Client Key");
@@ -450,13 +451,13 @@ mod tests {
             let signature = hash.sign(&hash.digest(&key), spoken.as_bytes());
             let proof: Vec<u8> = key.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
             let message = format!("{unsigned},p={}", STANDARD.encode(proof));
-            challenge.with_legacy_nonce(enabled).answer(message.as_bytes()).err()
+            challenge.with_legacy_nonce(enabled).verify(message.as_bytes()).err()
         };
-        assert_eq!(run(false, "xxy", "p"), Some(Refused::LegacyNonce));
+        assert_eq!(run(false, "xxy", "p"), Some(AuthError::LegacyNonce));
         assert_eq!((run(true, "xxy", "p"), run(true, "xy", "p")), (None, None));
-        assert_eq!(run(true, "xxy", "wrong"), Some(Refused::Wrong));
+        assert_eq!(run(true, "xxy", "wrong"), Some(AuthError::Wrong));
         for nonce in ["zxy", "xxxy", "xxz"] {
-            assert_eq!(run(true, nonce, "p"), Some(Refused::Nonce), "{nonce}");
+            assert_eq!(run(true, nonce, "p"), Some(AuthError::Nonce), "{nonce}");
         }
     }
 
@@ -465,39 +466,39 @@ mod tests {
         for (message, why) in [
             ("n,,n=a,r=x", None),
             ("n,a=a,n=a,r=x,tokenauth=true", None),
-            ("y,,n=a,r=x", Some(Refused::ChannelBinding)),
-            ("p=tls-unique,,n=a,r=x", Some(Refused::ChannelBinding)),
-            ("n,a=b,n=a,r=x", Some(Refused::ForAnother)),
-            ("n,,n=,r=x", Some(Refused::Malformed("first"))),
-            ("n,,n=a,r=", Some(Refused::Malformed("first"))),
-            ("n,,n=a=2,r=x", Some(Refused::Malformed("first"))),
-            ("n,,r=x,n=a", Some(Refused::Malformed("first"))),
-            ("", Some(Refused::Malformed("first"))),
+            ("y,,n=a,r=x", Some(AuthError::ChannelBinding)),
+            ("p=tls-unique,,n=a,r=x", Some(AuthError::ChannelBinding)),
+            ("n,a=b,n=a,r=x", Some(AuthError::ForAnother)),
+            ("n,,n=,r=x", Some(AuthError::Malformed("first"))),
+            ("n,,n=a,r=", Some(AuthError::Malformed("first"))),
+            ("n,,n=a=2,r=x", Some(AuthError::Malformed("first"))),
+            ("n,,r=x,n=a", Some(AuthError::Malformed("first"))),
+            ("", Some(AuthError::Malformed("first"))),
         ] {
-            assert_eq!(Asked::read(message.as_bytes()).err(), why, "{message}");
+            assert_eq!(ClientFirst::read(message.as_bytes()).err(), why, "{message}");
         }
         let mechanism = ScramMechanism::Sha256;
-        let asked = Asked::read(b"n,,n=a,r=x").unwrap();
+        let client_first = ClientFirst::read(b"n,,n=a,r=x").unwrap();
         let (challenge, _) =
-            Challenge::new(mechanism, &asked, Some(stored(mechanism, "p")), "y", b"");
+            Challenge::new(mechanism, &client_first, Some(stored(mechanism, "p")), "y", b"");
         let proof = STANDARD.encode([0; 32]);
         for (message, why) in [
-            (format!("c=biws,r=xy,p={proof}"), Refused::Wrong),
-            (format!("c=biws,r=xyz,p={proof}"), Refused::Nonce),
-            (format!("c=biws,r=x,p={proof}"), Refused::Nonce),
-            ("c=biws,r=xy,p=AA==".to_owned(), Refused::Malformed("final")),
-            ("c=biws,r=xy".to_owned(), Refused::Malformed("final")),
-            (format!("c=b,r=xy,p={proof}"), Refused::Malformed("final")),
+            (format!("c=biws,r=xy,p={proof}"), AuthError::Wrong),
+            (format!("c=biws,r=xyz,p={proof}"), AuthError::Nonce),
+            (format!("c=biws,r=x,p={proof}"), AuthError::Nonce),
+            ("c=biws,r=xy,p=AA==".to_owned(), AuthError::Malformed("final")),
+            ("c=biws,r=xy".to_owned(), AuthError::Malformed("final")),
+            (format!("c=b,r=xy,p={proof}"), AuthError::Malformed("final")),
         ] {
-            assert_eq!(challenge.answer(message.as_bytes()), Err(why), "{message}");
+            assert_eq!(challenge.verify(message.as_bytes()), Err(why), "{message}");
         }
         let (mut client, _) = Client::new(mechanism, &login("a", "p"), "x".to_owned());
         for (message, why) in [
-            ("r=x,s=AA==,i=4096", Refused::Nonce),
-            ("r=yx,s=AA==,i=4096", Refused::Nonce),
-            ("r=xy,s=AA==,i=1", Refused::Iterations(1)),
-            ("r=xy,s=AA==,i=4000000000", Refused::Iterations(4_000_000_000)),
-            ("r=xy,i=4096", Refused::Malformed("server's first")),
+            ("r=x,s=AA==,i=4096", AuthError::Nonce),
+            ("r=yx,s=AA==,i=4096", AuthError::Nonce),
+            ("r=xy,s=AA==,i=1", AuthError::Iterations(1)),
+            ("r=xy,s=AA==,i=4000000000", AuthError::Iterations(4_000_000_000)),
+            ("r=xy,i=4096", AuthError::Malformed("server's first")),
         ] {
             assert_eq!(client.receive(message.as_bytes()), Err(why), "{message}");
         }
@@ -510,12 +511,12 @@ mod tests {
             text in "[nrcp=,a]{0,40}",
         ) {
             let mechanism = ScramMechanism::Sha512;
-            let asked = Asked::read(b"n,,n=a,r=x").unwrap();
+            let client_first = ClientFirst::read(b"n,,n=a,r=x").unwrap();
             let known = Some(Arc::new(credential(mechanism, &[7; 64], b"salt", ITERATIONS_MIN)));
-            let (challenge, _) = Challenge::new(mechanism, &asked, known, "y", b"");
+            let (challenge, _) = Challenge::new(mechanism, &client_first, known, "y", b"");
             for bytes in [&message, text.as_bytes()] {
-                let _ = Asked::read(bytes);
-                prop_assert!(challenge.answer(bytes).is_err());
+                let _ = ClientFirst::read(bytes);
+                prop_assert!(challenge.verify(bytes).is_err());
             }
         }
     }

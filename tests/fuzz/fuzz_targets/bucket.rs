@@ -21,7 +21,7 @@ fuzz_target!(|input: &[u8]| {
     let Ok(manifest) = Manifest::parse(text) else { return };
     if let (Ok(Some(frames)), Ok((layout, _))) = (manifest.frames(), manifest.layout(rest)) {
         for extent in layout.chunks.iter().filter_map(|chunk| chunk.extent) {
-            frames.range(extent).and_then(|_| frames.inflate(extent, rest));
+            frames.range(extent).and_then(|_| frames.decompress(extent, rest));
         }
     }
     let (bytes, described) = (manifest.bytes(), manifest.remote_log_segment_metadata);

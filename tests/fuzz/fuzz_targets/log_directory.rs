@@ -8,7 +8,7 @@ use std::{path::Path, sync::Arc};
 use libfuzzer_sys::fuzz_target;
 use vltava::{
     base::{Mono, Now, ports::Fs},
-    log::{FileCache, LogDir, ShelfMarks, integrity::scrub_offline},
+    log::{FileCache, LogDir, TrashMarks, integrity::scrub_offline},
     record::batch::crc32c,
     testing::fs::SimFs,
 };
@@ -35,7 +35,7 @@ fn page(payload: &[u8]) -> Vec<u8> {
     page
 }
 
-/// A ring of held appends without a salt, whose first half has `record` with a valid check.
+/// A ring of buffered appends without a salt, whose first half has `record` with a valid check.
 fn ring(record: &[u8], lanes: usize) -> Vec<u8> {
     let name = record.first_chunk().map_or(0, |length| usize::from(u16::from_be_bytes(*length)));
     let (head, batches) = record.split_at(record.len().min(name + 34));
@@ -64,7 +64,7 @@ fuzz_target!(|data: &[u8]| {
     let held =
         if data.len().is_multiple_of(2) { ring(last, 1 + last.len() % 2) } else { last.to_vec() };
     fs.write_atomic(&root.join("vltava-held-appends"), &held).unwrap();
-    _ = ShelfMarks::parse(&format!("0 {:08x}\n{}", crc32c(data), String::from_utf8_lossy(data)));
+    _ = TrashMarks::parse(&format!("0 {:08x}\n{}", crc32c(data), String::from_utf8_lossy(data)));
     let (dir, state) = LogDir::open(fs, root, Arc::new(FileCache::new(8))).unwrap();
     let now = Now { mono: Mono(0), wall_ms: 0 };
     let _ = scrub_offline(&dir, &state, &|_| true, now, &mut |_, _| {});

@@ -11,8 +11,8 @@ use libfuzzer_sys::fuzz_target;
 use vltava::{
     config::{
         jaas::Secret,
-        kerberos::{KerberosTerms, NameRules},
-        oauth::TokenTerms,
+        kerberos::{KerberosConfig, NameRules},
+        oauth::TokenConfig,
         sasl::{ListenerSasl, Mechanism},
         tls::Tls,
     },
@@ -37,10 +37,10 @@ const MECHANISMS: [Mechanism; 5] = [
     Mechanism::Gssapi,
 ];
 
-static TERMS: LazyLock<ListenerSasl> = LazyLock::new(|| ListenerSasl {
+static OPTIONS: LazyLock<ListenerSasl> = LazyLock::new(|| ListenerSasl {
     mechanisms: MECHANISMS.to_vec(),
     users: BTreeMap::from([("alice".to_owned(), Secret::new(PASSWORD))]),
-    tokens: Some(TokenTerms {
+    tokens: Some(TokenConfig {
         keys: Some("file:/keys".to_owned()),
         tls: Tls::of(&|_| None).unwrap(),
         refresh: Duration::from_secs(60),
@@ -52,7 +52,7 @@ static TERMS: LazyLock<ListenerSasl> = LazyLock::new(|| ListenerSasl {
         required: Vec::new(),
         strimzi: None,
     }),
-    kerberos: Some(KerberosTerms {
+    kerberos: Some(KerberosConfig {
         principal: "kafka/host@REALM".to_owned(),
         keytab: String::new(),
         names: NameRules::parse(&["DEFAULT".to_owned()]).unwrap(),
@@ -104,9 +104,9 @@ fuzz_target!(|data: &[u8]| {
         assert!(!matches!(kdc.receive(reply), Ok(Some(_))));
     }
     let (issuer, replays) = (&KeySet::default(), &ReplayCache::default());
-    let tickets = TERMS.kerberos.as_ref().map(|terms| Service { terms, keytab: &KEYTAB, replays });
+    let tickets = OPTIONS.kerberos.as_ref().map(|opts| Service { opts, keytab: &KEYTAB, replays });
     let known =
-        Known { terms: &TERMS, image: &IMAGE, token_key: None, issuer, tickets, now_ms: 1 << 40 };
+        Known { opts: &OPTIONS, image: &IMAGE, token_key: None, issuer, tickets, now_ms: 1 << 40 };
     for mechanism in MECHANISMS {
         let mut exchange = Exchange::new(mechanism);
         for message in data.split(|byte| *byte == PARTS) {

@@ -14,7 +14,7 @@ use vltava::{
         Delta, Image, Record,
         acls::{Acl, AclFilter, Operation, PatternKind, Permission, ResourceKind, ResourcePattern},
     },
-    security::authorizer::{Asker, Authorizer, Why},
+    security::authorizer::{Authorizer, Reason, Requester},
 };
 
 /// What picks kind, pattern, operation and permission; the resource's name, whether it is about
@@ -73,15 +73,15 @@ fuzz_target!(|input: (Vec<Rule>, Vec<u8>, u8, [u8; 4], String)| {
     assert_eq!(found, meant, "{asked}");
 
     let (principal, host) = (&Principal::user("alice"), IpAddr::from(address));
-    let (asker, operation) = (Asker { principal, host }, any(Operation::ALL, operation));
+    let (requester, operation) = (Requester { principal, host }, any(Operation::ALL, operation));
     let authorizer = Authorizer::new("", false);
-    let decision = authorizer.decide(acls, asker, operation, kind, &asked);
+    let decision = authorizer.decide(acls, requester, operation, kind, &asked);
     match &decision.why {
-        Why::Rule(acl) => {
+        Reason::Rule(acl) => {
             assert!(meant.contains(&acl));
             assert_eq!(decision.allowed, acl.permission == Permission::Allow);
         }
         _ => assert!(!decision.allowed),
     }
-    _ = authorizer.may_to_any(acls, asker, operation, kind);
+    _ = authorizer.may_to_any(acls, requester, operation, kind);
 });

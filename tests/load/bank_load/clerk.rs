@@ -55,7 +55,7 @@ pub(crate) fn give_orders(
         thread::sleep(Duration::from_millis(10));
     }
     producer.flush(Duration::from_secs(65))?;
-    // Deliveries are told by another thread.
+    // Another thread reports deliveries.
     thread::sleep(Duration::from_millis(300));
     Ok(format!("{n} orders"))
 }
@@ -76,7 +76,7 @@ pub(crate) fn consumer(args: &Args) -> anyhow::Result<BaseConsumer> {
         .create()?)
 }
 
-/// Where the group is; 0 where it never was. Asked until it is told.
+/// The group's position; 0 if it has none. Retries until it succeeds.
 pub(crate) fn position(
     args: &Args,
     consumer: &BaseConsumer,

@@ -34,7 +34,7 @@ struct Sending {
     txn: Option<String>,
 }
 
-/// Records each outcome. `expected`: its producer is a zombie, which is told so.
+/// Records each outcome. `expected`: its producer is a zombie, which is fenced.
 pub(crate) struct Outcomes {
     p: String,
     recorder: Arc<Recorder>,
@@ -239,7 +239,7 @@ impl Teller {
     }
 
     /// A successor takes the transactional id in the middle of a transaction, and then this one
-    /// sends more and asks for the commit all the same: nothing of that may be seen.
+    /// sends more and still requests the commit: none of that may be visible.
     fn haunt(mut self, args: &Args, id: &str, incarnation: u32, post: &Posting) -> KafkaResult<()> {
         let name = self.begin(&[post.clone(), (post.0 + 1, -post.1, "-".to_owned())])?;
         let _ = self.producer.flush(CALL);
@@ -276,7 +276,7 @@ impl Drop for Teller {
     }
 }
 
-/// Asks until the answer is not one to ask again for, or `endurance` ends.
+/// Retries until the result is not retriable, or `endurance` ends.
 fn retried(endurance: Duration, mut ask: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
     let began = Instant::now();
     let is_retriable = |error: &KafkaError| match error {

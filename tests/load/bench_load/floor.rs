@@ -1,6 +1,6 @@
 //! What the machine takes for what a broker does: a thread that receives requests, takes their CRC
-//! and appends them to files, or inflates them, too; that serves a file; that answers a closed loop;
-//! that has the disk take what it writes. A broker can hardly be cheaper or faster, so these tell
+//! and appends them to files, or also decompresses them; that serves a file; that responds in a
+//! closed loop; that syncs its writes. A broker can hardly be cheaper or faster, so these show
 //! what a ratio can reach here.
 
 use std::{
@@ -20,7 +20,7 @@ use rustix::fs::FallocateFlags;
 use crate::{client::payloads, own_cpu, raw};
 
 /// Bytes of a Fetch request, nearly.
-const ASKING: [u8; 100] = [0; 100];
+const FETCH_REQUEST: [u8; 100] = [0; 100];
 /// lz4's blocks in Kafka's batches.
 const BLOCK_BYTES: usize = 64 << 10;
 /// Space that is set aside at once: blocks found one by one cost more than the copy.
@@ -77,7 +77,7 @@ impl Files {
 impl Drop for Files {
     fn drop(&mut self) {
         for (path, _) in &self.0 {
-            // What is left is seen in the folder.
+            // Leftovers show in the directory.
             let _ = fs::remove_file(path);
         }
     }
@@ -91,7 +91,7 @@ pub(crate) fn floor(args: &Args) -> anyhow::Result<()> {
     let spent = match args.work {
         Work::Append | Work::Inflate => append(args, &listener, address, requests, &files)?,
         Work::Serve => serve(args, &listener, address, requests, &files)?,
-        Work::Answer => return answer(listener, address, files),
+        Work::Answer => return serve_appends(listener, address, files),
         Work::Sync => return sync(args, &files),
     };
     let gigabytes = (requests * args.request_bytes) as f64 / 1e9;
@@ -173,7 +173,7 @@ fn serve(
         from.set_nodelay(true)?;
         let mut here = vec![0; size];
         (0..requests).try_for_each(|_| {
-            from.write_all(&ASKING)?;
+            from.write_all(&FETCH_REQUEST)?;
             from.read_exact(&mut here)
         })
     });
@@ -181,7 +181,7 @@ fn serve(
     to.set_nodelay(true)?;
     let before = own_cpu();
     for n in 0..requests {
-        to.read_exact(&mut [0; ASKING.len()])?;
+        to.read_exact(&mut [0; FETCH_REQUEST.len()])?;
         let (mut at, mut left) = ((n % PARTS * size) as u64, size);
         while left > 0 {
             left -= rustix::fs::sendfile(&to, file, Some(&mut at), left)?;
@@ -205,7 +205,7 @@ fn sync(args: &Args, files: &Files) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn answer(listener: TcpListener, address: SocketAddr, files: Files) -> anyhow::Result<()> {
+fn serve_appends(listener: TcpListener, address: SocketAddr, files: Files) -> anyhow::Result<()> {
     thread::spawn(move || -> io::Result<()> {
         let (mut with, mut at) = (listener.accept()?.0, 0);
         with.set_nodelay(true)?;
@@ -225,11 +225,11 @@ fn answer(listener: TcpListener, address: SocketAddr, files: Files) -> anyhow::R
             files.0[0].1.write_all_at(&frame[..have], at)?;
             at += have as u64;
             // The correlation id, one topic without a name, one partition without an error.
-            let mut answer = [0; 52];
-            answer[3] = 48;
-            answer[4..8].copy_from_slice(&frame[8..12]);
-            (answer[11], answer[17]) = (1, 1);
-            with.write_all(&answer)?;
+            let mut response = [0; 52];
+            response[3] = 48;
+            response[4..8].copy_from_slice(&frame[8..12]);
+            (response[11], response[17]) = (1, 1);
+            with.write_all(&response)?;
             have = 0;
         }
     });

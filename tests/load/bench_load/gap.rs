@@ -29,7 +29,7 @@ pub(crate) struct Args {
 
 /// When records were acknowledged.
 #[derive(Default)]
-struct Answers(Mutex<Seen>);
+struct AckTimes(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
@@ -39,9 +39,9 @@ struct Seen {
     failed: u64,
 }
 
-impl ClientContext for Answers {}
+impl ClientContext for AckTimes {}
 
-impl ProducerContext for Answers {
+impl ProducerContext for AckTimes {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
@@ -60,7 +60,7 @@ impl ProducerContext for Answers {
 }
 
 pub(crate) fn gap(args: &Args) -> anyhow::Result<()> {
-    let producer: BaseProducer<Answers> = ClientConfig::new()
+    let producer: BaseProducer<AckTimes> = ClientConfig::new()
         .set("bootstrap.servers", &args.bootstrap)
         .set("acks", "all")
         .set("enable.idempotence", "true")
@@ -69,7 +69,7 @@ pub(crate) fn gap(args: &Args) -> anyhow::Result<()> {
         .set("retry.backoff.max.ms", "50")
         .set("reconnect.backoff.ms", "10")
         .set("reconnect.backoff.max.ms", "100")
-        .create_with_context(Answers::default())?;
+        .create_with_context(AckTimes::default())?;
     let ended = common::end_of_stdin();
     let (began, every) = (Instant::now(), Duration::from_millis(args.every_ms));
     let mut next = began;

@@ -52,22 +52,22 @@ fn request(args: &Args) -> Vec<u8> {
     produce_request("bench", &args.topic, args.acks, &batch)
 }
 
-fn exchange(socket: &mut TcpStream, frame: &[u8], answer: &mut Vec<u8>) -> anyhow::Result<i16> {
+fn exchange(socket: &mut TcpStream, frame: &[u8], response: &mut Vec<u8>) -> anyhow::Result<i16> {
     socket.write_all(frame)?;
     let mut length = [0u8; 4];
     socket.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     ensure!(length < 4096, "a response of {length} bytes");
-    answer.resize(length, 0);
-    socket.read_exact(answer)?;
-    produce_error(answer).context("the answer is cut short")
+    response.resize(length, 0);
+    socket.read_exact(response)?;
+    produce_error(response).context("the answer is cut short")
 }
 
 pub(crate) fn latency(args: &Args) -> anyhow::Result<()> {
     let mut frame = request(args);
     let mut socket = TcpStream::connect(&args.bootstrap)?;
     socket.set_nodelay(true)?;
-    let (mut answer, mut taken) = (Vec::new(), Vec::with_capacity(args.count));
+    let (mut response, mut taken) = (Vec::new(), Vec::with_capacity(args.count));
     let mut began = Instant::now();
     for i in 0..args.count + WARM_UP {
         if i == WARM_UP {
@@ -79,7 +79,7 @@ pub(crate) fn latency(args: &Args) -> anyhow::Result<()> {
             from = began + Duration::from_secs_f64((i - WARM_UP) as f64 / args.rate);
             thread::sleep(from.saturating_duration_since(Instant::now()));
         }
-        let error = exchange(&mut socket, &frame, &mut answer)?;
+        let error = exchange(&mut socket, &frame, &mut response)?;
         if error != 0 {
             bail!("request {i}: error code {error}");
         }

@@ -80,9 +80,9 @@ pub(crate) fn cut(
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&args.topic, p, Offset::Offset(before))?;
         let began = recorder.now();
-        let answer = runtime.block_on(admin.delete_records(&list, &options));
+        let response = runtime.block_on(admin.delete_records(&list, &options));
         let now = recorder.now();
-        let (outcome, start) = outcome(answer, p);
+        let (outcome, start) = outcome(response, p);
         recorder.event(format_args!(
             r#"{{"delete_records":{{"tp":["{}",{p}],"before":{before},"t":[{began},{now}],{outcome}}}}}"#,
             args.topic
@@ -96,10 +96,10 @@ pub(crate) fn cut(
     Ok(())
 }
 
-/// The outcome as a field of the event, and the log start that was answered.
-fn outcome(answer: KafkaResult<TopicPartitionList>, partition: i32) -> (String, Option<i64>) {
+/// The outcome as a field of the event, and the returned log start.
+fn outcome(response: KafkaResult<TopicPartitionList>, partition: i32) -> (String, Option<i64>) {
     let told = |error: &KafkaError| plain(&error.to_string());
-    let list = match answer {
+    let list = match response {
         Ok(list) => list,
         Err(error) => return (format!(r#""info":"{}""#, told(&error)), None),
     };
@@ -118,7 +118,7 @@ fn outcome(answer: KafkaResult<TopicPartitionList>, partition: i32) -> (String, 
     }
 }
 
-/// Asks for a record that is gone.
+/// Fetches a deleted record.
 fn look(
     args: &LoadArgs,
     recorder: &Recorder,

@@ -52,7 +52,7 @@ pub(crate) fn topic<'a>(name: &'a str, args: &LoadArgs, min_isr: &'a str) -> New
     if args.durable { new.set("flush.messages", "1") } else { new }
 }
 
-/// The event that tells what the topic promises.
+/// The event that reports the topic's guarantees.
 pub(crate) fn promise(args: &LoadArgs) -> String {
     let (name, replicas, min_isr) = (name(&args.topic), args.replicas, args.min_isr);
     let settings = format!(r#""compacted":true,"delete_retention_ms":{DELETE_RETENTION_MS}"#);

@@ -67,7 +67,7 @@ impl ClientContext for Outcomes {
     }
 }
 
-/// Errors that tell that the record was refused before it could be written.
+/// Errors that mean the record was rejected before it could be written.
 const REFUSED: [RDKafkaErrorCode; 3] = [
     RDKafkaErrorCode::MessageSizeTooLarge,
     RDKafkaErrorCode::InvalidRecord,

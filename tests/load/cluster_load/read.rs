@@ -26,7 +26,7 @@ const BATCH_MAX: usize = 500;
 /// How long polls are gathered into one event.
 const BATCH_TIME: Duration = Duration::from_millis(50);
 /// How long a scan waits for the next record.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Lists of `[offset,"value"]` by partition.
 type Batch = BTreeMap<i32, String>;
@@ -100,7 +100,7 @@ pub(crate) fn consume(
                     positions.passed(id, m.partition(), m.offset() + 1);
                     count += 1;
                 }
-                Some(Err(error)) => tell(id, &error, recorder),
+                Some(Err(error)) => record_error(id, &error, recorder),
                 None => {}
             }
         }
@@ -120,7 +120,7 @@ pub(crate) fn consume(
 
 /// A position that a log no longer has, or bytes that do not add up, are findings; lost connections
 /// are not.
-fn tell(id: u32, error: &KafkaError, recorder: &Recorder) {
+fn record_error(id: u32, error: &KafkaError, recorder: &Recorder) {
     use rdkafka::types::RDKafkaErrorCode as Code;
     let found =
         [Code::AutoOffsetReset, Code::OffsetOutOfRange, Code::BadMessage, Code::BadCompression];
@@ -130,7 +130,7 @@ fn tell(id: u32, error: &KafkaError, recorder: &Recorder) {
     }
 }
 
-/// Asks for the ends of every partition, again and again.
+/// Queries the end offsets of every partition, repeatedly.
 pub(crate) fn ends(args: &LoadArgs, recorder: &Recorder, on: &AtomicBool) -> anyhow::Result<()> {
     let consumer = client(&args.bootstrap)?;
     while on.load(Ordering::Relaxed) {
@@ -154,14 +154,14 @@ pub(crate) fn scan(args: &ScanArgs, recorder: &Recorder) -> anyhow::Result<()> {
     let (topic, name) = (&args.topic, &args.name);
     let named: Named = if args.keyed { keyed::identity } else { identity };
     let consumer = client(&args.bootstrap)?;
-    let metadata = consumer.fetch_metadata(Some(topic), PATIENCE)?;
+    let metadata = consumer.fetch_metadata(Some(topic), WAIT_TIMEOUT)?;
     let found = metadata.topics().first().map_or(&[][..], |t| t.partitions());
     anyhow::ensure!(!found.is_empty(), "{topic} has no partitions");
     let (mut left, mut bounds) = (BTreeMap::new(), Vec::new());
     let began = recorder.now();
     let mut assignment = TopicPartitionList::new();
     for p in found.iter().map(|p| p.id()) {
-        let (start, end) = patiently(|| consumer.fetch_watermarks(topic, p, PATIENCE))?;
+        let (start, end) = patiently(|| consumer.fetch_watermarks(topic, p, WAIT_TIMEOUT))?;
         if end > start {
             assignment.add_partition_offset(topic, p, Offset::Offset(start))?;
             left.insert(p, end);
@@ -186,9 +186,9 @@ pub(crate) fn scan(args: &ScanArgs, recorder: &Recorder) -> anyhow::Result<()> {
                 r#"{{"scan":{{"s":"{name}","tp":["{topic}",{p}],"r":[{list}]}}}}"#
             ));
         }
-        if last.elapsed() > PATIENCE {
+        if last.elapsed() > WAIT_TIMEOUT {
             recorder.finish()?;
-            anyhow::bail!("no record for {PATIENCE:?}; missing up to {left:?}");
+            anyhow::bail!("no record for {WAIT_TIMEOUT:?}; missing up to {left:?}");
         }
     }
     let now = recorder.now();
@@ -204,7 +204,9 @@ fn patiently<T>(mut ask: impl FnMut() -> Result<T, KafkaError>) -> Result<T, Kaf
     let began = Instant::now();
     loop {
         match ask() {
-            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(100)),
+            Err(_) if began.elapsed() < WAIT_TIMEOUT => {
+                std::thread::sleep(Duration::from_millis(100))
+            }
             other => return other,
         }
     }

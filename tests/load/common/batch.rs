@@ -96,10 +96,10 @@ pub fn produce_request(client: &str, topic: &str, acks: i16, records: &[u8]) -> 
     out
 }
 
-/// The error code in the answer, without its length, to a [`produce_request`].
-pub fn produce_error(answer: &[u8]) -> Option<i16> {
+/// The error code in the response, without its length, to a [`produce_request`].
+pub fn produce_error(response: &[u8]) -> Option<i16> {
     // The correlation id, one topic: its name, one partition: its index, then the code.
-    let name = u16::from_be_bytes([*answer.get(8)?, *answer.get(9)?]);
+    let name = u16::from_be_bytes([*response.get(8)?, *response.get(9)?]);
     let at = 4 + 4 + 2 + usize::from(name) + 4 + 4;
-    Some(i16::from_be_bytes([*answer.get(at)?, *answer.get(at + 1)?]))
+    Some(i16::from_be_bytes([*response.get(at)?, *response.get(at + 1)?]))
 }

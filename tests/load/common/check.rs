@@ -2,7 +2,7 @@
 //!
 //! Every acknowledged record is there once, at the offset the acknowledgement named, with the bytes
 //! that were sent; nothing is there that was not sent, nothing twice; each producer's records stand
-//! in order; offsets have no gap. A record without an answer may be there once or not at all.
+//! in order; offsets have no gap. A record without a response may be there once or not at all.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -40,26 +40,26 @@ pub struct Report {
     /// Acknowledged, and gone from the end of a partition.
     pub lost_from_the_tail: u64,
     /// Read although no acknowledgement came.
-    pub unanswered_but_there: u64,
+    pub unacked_but_present: u64,
     pub violations: u64,
     /// The first violations, in words.
-    pub told: Vec<String>,
+    pub examples: Vec<String>,
 }
 
-const TOLD_MAX: usize = 20;
+const REPORTED_MAX: usize = 20;
 
 impl Report {
     fn violation(&mut self, text: impl FnOnce() -> String) {
         self.violations += 1;
-        if self.told.len() < TOLD_MAX {
-            self.told.push(text());
+        if self.examples.len() < REPORTED_MAX {
+            self.examples.push(text());
         }
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for line in &self.told {
+        for line in &self.examples {
             writeln!(f, "violation: {line}")?;
         }
         write!(
@@ -69,7 +69,7 @@ impl fmt::Display for Report {
             self.acknowledged,
             self.records,
             self.lost_from_the_tail,
-            self.unanswered_but_there,
+            self.unacked_but_present,
             self.violations
         )
     }
@@ -139,7 +139,7 @@ impl Checker {
             for (seq, place) in sends.acked.iter().enumerate() {
                 let found = read.get(seq).copied().flatten();
                 let Some(place) = place else {
-                    self.report.unanswered_but_there += u64::from(found.is_some());
+                    self.report.unacked_but_present += u64::from(found.is_some());
                     continue;
                 };
                 self.report.acknowledged += 1;
@@ -159,7 +159,7 @@ impl Checker {
                 });
             }
             let beyond = read.iter().skip(sends.acked.len()).flatten().count();
-            self.report.unanswered_but_there += beyond as u64;
+            self.report.unacked_but_present += beyond as u64;
         }
         self.report
     }

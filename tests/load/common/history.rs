@@ -20,7 +20,7 @@ pub type Place = (i32, i64);
 pub struct Sends {
     /// Sequences below it were handed to the client.
     pub sent: u64,
-    /// By sequence; `None`: no answer, the record may be there or not.
+    /// By sequence; `None`: no response, the record may be there or not.
     pub acked: Vec<Option<Place>>,
 }
 

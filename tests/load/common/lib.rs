@@ -41,7 +41,7 @@ pub fn create(client: &ClientConfig, topics: &[&NewTopic<'_>]) -> anyhow::Result
     Ok(())
 }
 
-/// Turns true when standard input ends, by which whoever started this program asks it to end.
+/// Becomes true when standard input ends, which is how the parent process stops this program.
 pub fn end_of_stdin() -> Arc<AtomicBool> {
     let ended = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&ended);

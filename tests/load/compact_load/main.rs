@@ -22,7 +22,7 @@ use rdkafka::{
     types::RDKafkaErrorCode,
 };
 
-const PATIENCE: Duration = Duration::from_secs(300);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// One update of so many deletes its key.
 const DELETES: u64 = 16;
 const CODECS: [&str; 5] = ["none", "lz4", "zstd", "snappy", "gzip"];
@@ -154,7 +154,7 @@ fn load(args: &Args) -> anyhow::Result<()> {
                 io::stdout().flush()?;
             }
         }
-        producer.flush(PATIENCE)?;
+        producer.flush(WAIT_TIMEOUT)?;
         let outcomes = producer.context();
         anyhow::ensure!(!outcomes.failed.load(Ordering::Relaxed), "an update was not written");
         let acked = outcomes.acked.load(Ordering::Relaxed);
@@ -214,7 +214,7 @@ fn check(args: &Args) -> anyhow::Result<()> {
     let mut found = vec![None; want.len()];
     let (mut records, mut bytes) = (0u64, 0usize);
     for partition in 0..args.partitions {
-        let (low, high) = consumer.fetch_watermarks(&args.topic, partition, PATIENCE)?;
+        let (low, high) = consumer.fetch_watermarks(&args.topic, partition, WAIT_TIMEOUT)?;
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&args.topic, partition, Offset::Offset(low))?;
         consumer.assign(&list)?;
@@ -227,7 +227,7 @@ fn check(args: &Args) -> anyhow::Result<()> {
                     next = next.max(at);
                 }
                 anyhow::ensure!(
-                    heard.elapsed() < PATIENCE,
+                    heard.elapsed() < WAIT_TIMEOUT,
                     "nothing after offset {next} of {high}"
                 );
                 continue;

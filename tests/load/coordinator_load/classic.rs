@@ -1,4 +1,4 @@
-//! A member that speaks JoinGroup and SyncGroup. The leader deals partitions out in turn.
+//! A member that speaks JoinGroup and SyncGroup. The leader assigns partitions round-robin.
 
 use std::{
     collections::BTreeSet,
@@ -115,7 +115,7 @@ impl Member<'_> {
             }
             let partitions = partitions_of(synced.assignment)?;
             let share = Share { epoch: self.generation, partitions };
-            self.board.tell(self.n, Some(share));
+            self.board.record(self.n, Some(share));
             return Ok(());
         }
     }
@@ -146,7 +146,7 @@ impl Member<'_> {
     }
 
     fn leave(&mut self) -> anyhow::Result<()> {
-        self.board.tell(self.n, None);
+        self.board.record(self.n, None);
         self.board.begins();
         let identity = MemberIdentity::default().with_member_id(self.id.clone());
         let request =

@@ -87,8 +87,8 @@ fn commit(args: &Args, n: usize, from: Instant, until: Instant) -> anyhow::Resul
     let mut taken = Vec::new();
     let mut began = Instant::now();
     while began < until {
-        let answer = connection.exchange::<OffsetCommitRequest>(VERSION, &frame)?;
-        let code = answer.topics[0].partitions[0].error_code;
+        let response = connection.exchange::<OffsetCommitRequest>(VERSION, &frame)?;
+        let code = response.topics[0].partitions[0].error_code;
         // The coordinator may still be loading in the beginning.
         ensure!(code == 0 || began < from, "OffsetCommit: error {code}");
         let ended = Instant::now();

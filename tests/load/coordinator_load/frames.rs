@@ -13,9 +13,9 @@ use kafka_protocol::{
     protocol::{Decodable as _, Encodable, HeaderVersion, Request, StrBytes},
 };
 
-/// Longer answers than this are none.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Longer responses are invalid.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
@@ -30,7 +30,7 @@ impl Connection {
     pub(crate) fn open(bootstrap: &str) -> anyhow::Result<Self> {
         let socket = TcpStream::connect(bootstrap)?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
         Ok(Self { socket, correlation_id: 0 })
     }
 
@@ -48,22 +48,22 @@ impl Connection {
         version: i16,
         frame: &[u8],
     ) -> anyhow::Result<R::Response> {
-        let mut answer = self.raw(frame)?;
-        ResponseHeader::decode(&mut answer, R::Response::header_version(version))?;
-        R::Response::decode(&mut answer, version)
+        let mut response = self.raw(frame)?;
+        ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
+        R::Response::decode(&mut response, version)
     }
 
-    /// The answer with its header.
+    /// The response with its header.
     pub(crate) fn raw(&mut self, frame: &[u8]) -> anyhow::Result<Bytes> {
         self.correlation_id += 1;
         self.socket.write_all(frame)?;
         let mut length = [0; 4];
         self.socket.read_exact(&mut length).context("no answer")?;
         let length = usize::try_from(i32::from_be_bytes(length))?;
-        ensure!(length <= ANSWER_BYTES_MAX, "an answer of {length} bytes");
-        let mut answer = vec![0; length];
-        self.socket.read_exact(&mut answer)?;
-        Ok(answer.into())
+        ensure!(length <= RESPONSE_BYTES_MAX, "an answer of {length} bytes");
+        let mut response = vec![0; length];
+        self.socket.read_exact(&mut response)?;
+        Ok(response.into())
     }
 
     /// Waits until the coordinator of `key` is found, which makes its topic. `kind` 0 is a group,

@@ -1,5 +1,5 @@
-//! A member that speaks ConsumerGroupHeartbeat (KIP-848) as clients do: it gives back at once what
-//! it is to give back, says so at once, and else comes when the broker told it to.
+//! A member that speaks ConsumerGroupHeartbeat (KIP-848) as clients do: it revokes partitions and
+//! acknowledges that at once, and otherwise heartbeats at the broker's interval.
 
 use std::{
     collections::BTreeSet,
@@ -49,35 +49,35 @@ pub(crate) fn live(
     let mut says = true;
     loop {
         let sent = Instant::now();
-        let answer = member.heartbeat(says)?;
-        if LOADING.contains(&answer.error_code) && member.epoch == 0 {
+        let response = member.heartbeat(says)?;
+        if LOADING.contains(&response.error_code) && member.epoch == 0 {
             // Of the first members nothing is measured.
             thread::sleep(Duration::from_millis(10));
             continue;
         }
-        let (code, why) = (answer.error_code, &answer.error_message);
+        let (code, why) = (response.error_code, &response.error_message);
         ensure!(code == 0, "ConsumerGroupHeartbeat: error {code}: {why:?}");
         (member.id, member.epoch) =
-            (answer.member_id.unwrap_or_else(|| member.id.clone()), answer.member_epoch);
+            (response.member_id.unwrap_or_else(|| member.id.clone()), response.member_epoch);
         says = false;
-        if let Some(assignment) = answer.assignment {
+        if let Some(assignment) = response.assignment {
             let all = assignment.topic_partitions.into_iter().flat_map(|t| t.partitions);
             let all: BTreeSet<i32> = all.collect();
             says = all != member.owned;
             member.owned = all;
         }
         let share = Share { epoch: member.epoch, partitions: member.owned.clone() };
-        board.tell(n, Some(share));
+        board.record(n, Some(share));
         if says {
             continue;
         }
-        let interval = Duration::from_millis(u64::try_from(answer.heartbeat_interval_ms)?);
+        let interval = Duration::from_millis(u64::try_from(response.heartbeat_interval_ms)?);
         match told.recv_timeout(interval.saturating_sub(sent.elapsed())) {
             Err(RecvTimeoutError::Timeout) => {}
             Ok(()) | Err(RecvTimeoutError::Disconnected) => break,
         }
     }
-    board.tell(n, None);
+    board.record(n, None);
     board.begins();
     member.epoch = LEAVE_EPOCH;
     member.heartbeat(false)?;

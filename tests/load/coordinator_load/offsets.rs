@@ -1,5 +1,5 @@
 //! Very many committed offsets in one partition of `__consumer_offsets`, and how long a coordinator
-//! takes until it answers about them.
+//! takes until it serves them.
 
 use std::{
     thread,
@@ -64,9 +64,9 @@ pub(crate) fn write(args: &Args) -> anyhow::Result<()> {
             let request = commits::request(group, TOPIC, PARTITIONS, time);
             let frame = encode(7, &request)?;
             loop {
-                let answer = connection
+                let response = connection
                     .exchange::<kafka_protocol::messages::OffsetCommitRequest>(7, &frame)?;
-                let code = answer.topics[0].partitions.iter().map(|p| p.error_code).max();
+                let code = response.topics[0].partitions.iter().map(|p| p.error_code).max();
                 match code {
                     Some(0) => break,
                     // Loading, or the topic was made a moment ago.
@@ -98,14 +98,14 @@ pub(crate) fn loaded(args: &Args) -> anyhow::Result<()> {
             connection = Connection::open(&args.bootstrap).ok();
         }
         match connection.as_mut().map(|c| c.call(5, &request)) {
-            Some(Ok(answer)) if answer.error_code == 0 => {
-                let partition = answer.topics[0].partitions.first().context("no partition")?;
+            Some(Ok(response)) if response.error_code == 0 => {
+                let partition = response.topics[0].partitions.first().context("no partition")?;
                 let (offset, code) = (partition.committed_offset, partition.error_code);
                 ensure!(code == 0 && offset == args.times, "offset {offset}, error {code}");
                 println!("{{\"seconds\":{:.4}}}", began.elapsed().as_secs_f64());
                 return Ok(());
             }
-            Some(Ok(answer)) => last = format!("error {}", answer.error_code),
+            Some(Ok(response)) => last = format!("error {}", response.error_code),
             Some(Err(error)) => (connection, last) = (None, error.to_string()),
             None => {}
         }

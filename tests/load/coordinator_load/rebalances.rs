@@ -17,7 +17,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use crate::{at, classic, frames::Connection, modern, topics};
 
 /// A rebalance that takes longer has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two changes: longer than `group.consumer.assignment.interval.ms`, and not always the
 /// same, so that the members' heartbeats do not fall into step with it.
 const REST_MS: u64 = 1200;
@@ -58,7 +58,7 @@ struct State {
     failed: Option<anyhow::Error>,
 }
 
-/// Where members tell what they have.
+/// Where members report what they own.
 pub(crate) struct Board {
     pub(crate) topic: MetadataResponseTopic,
     state: Mutex<State>,
@@ -74,14 +74,14 @@ impl Board {
         self.topic.partitions.len() as i32
     }
 
-    /// The member is about to ask for the change that is measured.
+    /// The member is about to request the change that is measured.
     pub(crate) fn begins(&self) {
         let mut state = self.lock();
         state.began.get_or_insert_with(Instant::now);
     }
 
     /// What the member has now; `None`: it left, or has given all up.
-    pub(crate) fn tell(&self, member: usize, share: Option<Share>) {
+    pub(crate) fn record(&self, member: usize, share: Option<Share>) {
         let mut state = self.lock();
         match share {
             Some(share) => state.shares.insert(member, share),
@@ -107,7 +107,7 @@ impl Board {
 
     /// Milliseconds from the request to the last member's share.
     fn settled(&self) -> anyhow::Result<f64> {
-        let (mut state, until) = (self.lock(), Instant::now() + PATIENCE);
+        let (mut state, until) = (self.lock(), Instant::now() + WAIT_TIMEOUT);
         loop {
             if let Some(error) = state.failed.take() {
                 return Err(error);
@@ -193,7 +193,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A member until it is told to leave, or nobody can tell it any more.
+/// Runs a member until it is signalled to leave, or the channel closes.
 fn live(args: &Args, n: usize, board: &Board, told: &Receiver<()>) -> anyhow::Result<()> {
     match args.protocol.as_str() {
         "classic" => classic::live(args, n, board, told),

@@ -71,8 +71,8 @@ pub(crate) fn configure(args: &ConfigureArgs) -> anyhow::Result<()> {
         .with_resource_name(text(&args.topic))
         .with_configs(configs.collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = Connection::open(&args.bootstrap)?.call(1, &request)?;
-    for response in answer.responses {
+    let reply = Connection::open(&args.bootstrap)?.call(1, &request)?;
+    for response in reply.responses {
         ensure!(response.error_code == 0, "error {}", response.error_code);
     }
     println!("{{\"configured\":1}}");

@@ -26,10 +26,10 @@ use crate::{
 
 const TOPIC: &str = "transactions";
 const PARTITIONS: i32 = 16;
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Codes that pass: the coordinator loads or moves, or the transaction before is still ending.
 const PASSING: [i16; 5] = [14, 15, 16, 51, 19];
-/// Before asking again.
+/// Before a retry.
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(clap::Args)]
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Microseconds of each transaction that began after `from`, and how often it had to ask again.
+/// Microseconds of each transaction that began after `from`, and the number of retries.
 type Taken = (Vec<f64>, u64);
 
 fn raw(args: &Args, n: usize, from: Instant, until: Instant) -> anyhow::Result<Taken> {
@@ -93,9 +93,9 @@ fn raw(args: &Args, n: usize, from: Instant, until: Instant) -> anyhow::Result<T
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
     let (mut producer, mut epoch) = loop {
-        let answer = connection.call(4, &init)?;
-        match answer.error_code {
-            0 => break (answer.producer_id, answer.producer_epoch),
+        let response = connection.call(4, &init)?;
+        match response.error_code {
+            0 => break (response.producer_id, response.producer_epoch),
             code if PASSING.contains(&code) => thread::sleep(PAUSE),
             code => bail!("InitProducerId: error {code}"),
         }
@@ -115,8 +115,8 @@ fn raw(args: &Args, n: usize, from: Instant, until: Instant) -> anyhow::Result<T
             .with_timeout_ms(30_000)
             .with_topic_data(vec![topic]);
         loop {
-            let answer = connection.call(12, &produce)?;
-            match answer.responses[0].partition_responses[0].error_code {
+            let response = connection.call(12, &produce)?;
+            match response.responses[0].partition_responses[0].error_code {
                 0 => break,
                 code if PASSING.contains(&code) => again += 1,
                 code => bail!("Produce: error {code}"),
@@ -129,9 +129,9 @@ fn raw(args: &Args, n: usize, from: Instant, until: Instant) -> anyhow::Result<T
             .with_producer_epoch(epoch)
             .with_committed(true);
         (producer, epoch) = loop {
-            let answer = connection.call(5, &end)?;
-            match answer.error_code {
-                0 => break (answer.producer_id, answer.producer_epoch),
+            let response = connection.call(5, &end)?;
+            match response.error_code {
+                0 => break (response.producer_id, response.producer_epoch),
                 code if PASSING.contains(&code) => again += 1,
                 code => bail!("EndTxn: error {code}"),
             }
@@ -163,14 +163,14 @@ fn librdkafka(args: &Args, n: usize, from: Instant, until: Instant) -> anyhow::R
         .set("transactional.id", format!("librdkafka-{n}"))
         .set("linger.ms", "0")
         .create()?;
-    producer.init_transactions(PATIENCE)?;
+    producer.init_transactions(WAIT_TIMEOUT)?;
     let (partition, mut taken) = (i32::try_from(n)? % PARTITIONS, Vec::new());
     let mut began = Instant::now();
     while began < until {
         producer.begin_transaction()?;
         let record = BaseRecord::<(), str>::to(TOPIC).partition(partition).payload("a record");
         producer.send(record).map_err(|(error, _)| error)?;
-        producer.commit_transaction(PATIENCE).context("commit")?;
+        producer.commit_transaction(WAIT_TIMEOUT).context("commit")?;
         let ended = Instant::now();
         if began >= from {
             taken.push((ended - began).as_nanos() as f64 / 1000.0);

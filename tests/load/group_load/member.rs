@@ -34,7 +34,7 @@ struct Read {
     next: BTreeMap<i32, i64>,
 }
 
-/// A member's own: it is told of rebalances inside its polls.
+/// A member's own: it is notified of rebalances inside its polls.
 struct Desk {
     c: String,
     group: String,
@@ -74,7 +74,7 @@ impl Desk {
         let _ = self.recorder.finish();
     }
 
-    /// Commits all positions; those of which nobody knows are asked for again with later ones.
+    /// Commits all positions; those with an unknown outcome are retried with later ones.
     fn commit(&self, consumer: &BaseConsumer<Self>) {
         self.note();
         let all = std::mem::take(&mut self.read().next);
@@ -86,7 +86,7 @@ impl Desk {
             let _ = list.add_partition_offset(&self.topic, *p, Offset::Offset(*offset));
         }
         let began = self.recorder.now();
-        // Said before, in case that this process does not live to see the answer.
+        // Recorded first, in case this process dies before the response.
         self.committed(&all, began, Some("asked"));
         if consumer.commit(&list, CommitMode::Sync).is_ok() {
             self.committed(&all, began, None);

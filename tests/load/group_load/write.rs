@@ -1,4 +1,4 @@
-//! The writer, and the one who asks where the groups are.
+//! The writer, and the watcher of the groups' offsets.
 
 use std::{
     sync::{
@@ -27,7 +27,7 @@ const CALL: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_secs(40);
 const P: &str = "writer";
 
-/// Records each outcome. A record's number tells its partition.
+/// Records each outcome. A record's number gives its partition.
 struct Outcomes {
     topic: String,
     partitions: i32,
@@ -102,7 +102,7 @@ pub(crate) fn write(args: &Args) -> anyhow::Result<()> {
         scope.spawn(move || {
             while !stop.load(Ordering::Relaxed) {
                 for (group, watcher) in args.group.iter().zip(watchers) {
-                    let _ = ask(args, group, watcher, recorder);
+                    let _ = fetch_offsets(args, group, watcher, recorder);
                 }
                 thread::sleep(Duration::from_millis(500));
             }
@@ -155,13 +155,13 @@ fn send(
     Ok(n)
 }
 
-/// A client that is no member: it asks for positions only.
+/// A client that is no member: it only queries positions.
 fn watcher(args: &Args, group: &str) -> anyhow::Result<BaseConsumer> {
     Ok(args.client().set("group.id", group).create()?)
 }
 
-/// Asks where the group is, and records the answer; gives it by partition.
-fn ask(
+/// Fetches and records the group's offsets; returns them by partition.
+fn fetch_offsets(
     args: &Args,
     group: &str,
     watcher: &BaseConsumer,
@@ -199,7 +199,7 @@ fn settled(
     }
     let began = Instant::now();
     loop {
-        let at = ask(args, group, watcher, recorder).unwrap_or_default();
+        let at = fetch_offsets(args, group, watcher, recorder).unwrap_or_default();
         let behind: Vec<_> = (0..).zip(ends.iter().zip(&at)).filter(|(_, (e, a))| a < e).collect();
         let (first, count): (Option<&(i32, _)>, _) = (behind.first(), behind.len());
         if at.len() == ends.len() && count == 0 {

@@ -35,8 +35,8 @@ impl Random {
 #[derive(Default)]
 pub(crate) struct Tally {
     pub(crate) sent: u64,
-    /// Bytes of answers came back so many times.
-    pub(crate) answers: u64,
+    /// How often response bytes came back.
+    pub(crate) responses: u64,
     pub(crate) closed: u64,
 }
 
@@ -96,7 +96,7 @@ pub(crate) fn mutated_frames(bootstrap: &str, frames: u64, seed: u64) -> anyhow:
         for t in threads {
             let one = t.join().map_err(|_| anyhow::anyhow!("panic"))??;
             all.sent += one.sent;
-            all.answers += one.answers;
+            all.responses += one.responses;
             all.closed += one.closed;
         }
         Ok(all)
@@ -113,7 +113,7 @@ fn send_frames(
     let mut buffer = vec![0u8; 1 << 16];
     while tally.sent < frames {
         let mut socket = connect(bootstrap)?;
-        // Long enough for the first answer, short enough for the thousands of requests without one.
+        // Long enough for the first response, short enough for thousands of requests without one.
         socket.set_read_timeout(Some(Duration::from_millis(20)))?;
         socket.set_write_timeout(Some(Duration::from_secs(5)))?;
         for _ in 0..FRAMES_A_CONNECTION {
@@ -131,7 +131,7 @@ fn send_frames(
                     tally.closed += 1;
                     break;
                 }
-                Ok(_) => tally.answers += 1,
+                Ok(_) => tally.responses += 1,
                 Err(e) if e.kind() == ErrorKind::ConnectionReset => {
                     tally.closed += 1;
                     break;
@@ -189,10 +189,10 @@ pub(crate) fn slow_senders(bootstrap: &str, count: usize) -> anyhow::Result<Vec<
     Ok(out)
 }
 
-/// Connections that asked once and then say nothing.
+/// Connections that go idle after one request.
 pub(crate) struct Idle {
     pub(crate) sockets: Vec<TcpStream>,
-    /// For opening all of them and one answer each.
+    /// For opening all of them and one response each.
     pub(crate) milliseconds: f64,
 }
 
@@ -216,7 +216,7 @@ pub(crate) fn idle_connections(bootstrap: &str, count: usize) -> anyhow::Result<
     Ok(Idle { sockets: answered, milliseconds: began.elapsed().as_secs_f64() * 1000.0 })
 }
 
-/// Peers that ask for much and never read.
+/// Peers that request much and never read.
 pub(crate) fn deaf_readers(bootstrap: &str) -> anyhow::Result<Vec<TcpStream>> {
     let ask = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255].repeat(100);
     let mut out = Vec::new();

@@ -55,7 +55,7 @@ fn gzipped_zeros(bytes: usize) -> anyhow::Result<Vec<u8>> {
     Ok(out)
 }
 
-/// Streams of a few hundred kilobytes that inflate to `bytes`.
+/// Streams of a few hundred kilobytes that decompress to `bytes`.
 fn bombs(bytes: usize) -> anyhow::Result<Vec<(&'static str, Vec<u8>)>> {
     let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
     std::io::copy(&mut zeros(bytes / 8), &mut lz4)?;
@@ -71,13 +71,13 @@ fn bombs(bytes: usize) -> anyhow::Result<Vec<(&'static str, Vec<u8>)>> {
 fn produce(bootstrap: &str, records: &[u8]) -> anyhow::Result<Option<i16>> {
     let mut socket = TcpStream::connect(bootstrap)?;
     socket.set_read_timeout(Some(Duration::from_secs(20)))?;
-    let mut answer = [0u8; 4];
+    let mut response = [0u8; 4];
     if socket.write_all(&produce_request("malformed", TOPIC, -1, records)).is_err()
-        || socket.read_exact(&mut answer).is_err()
+        || socket.read_exact(&mut response).is_err()
     {
         return Ok(None);
     }
-    let mut body = vec![0u8; (u32::from_be_bytes(answer) as usize).min(4096)];
+    let mut body = vec![0u8; (u32::from_be_bytes(response) as usize).min(4096)];
     socket.read_exact(&mut body)?;
     Ok(produce_error(&body))
 }

@@ -1,5 +1,5 @@
 //! Bad input over TCP against a running node: mutated frames, lying lengths, slow senders, idle
-//! connections, readers that never read, record batches that lie. The node must answer with an
+//! connections, readers that never read, record batches that lie. The node must respond with an
 //! error code or close the connection; its memory stays flat and a good client beside it is served.
 #![expect(clippy::disallowed_methods, reason = "an attacker outside the crate measures time")]
 
@@ -81,9 +81,9 @@ fn main() -> anyhow::Result<()> {
     let seconds = began.elapsed().as_secs_f64();
     let detail = format!(
         "{} frames in {seconds:.0} s, {} answers, {} connections closed by the node",
-        tally.sent, tally.answers, tally.closed
+        tally.sent, tally.responses, tally.closed
     );
-    verdicts.say("mutated frames", tally.sent >= cli.frames && tally.answers > 0, &detail);
+    verdicts.say("mutated frames", tally.sent >= cli.frames && tally.responses > 0, &detail);
     let during = neighbour.p99();
     neighbour.forget();
     let slow = attack::slow_senders(&cli.bootstrap, cli.slow)?;

@@ -56,7 +56,7 @@ impl Neighbour {
         Ok(Self { bootstrap: bootstrap.to_owned(), stop, sent, taken, thread })
     }
 
-    /// The 99th percentile since the last `forget`, in ms; infinite when nothing was answered.
+    /// The 99th percentile since the last `forget`, in ms; infinite without any response.
     pub(crate) fn p99(&self) -> f64 {
         let mut taken = self.taken.lock().map(|t| t.clone()).unwrap_or_default();
         taken.sort_by(f64::total_cmp);

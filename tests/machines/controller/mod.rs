@@ -1,5 +1,5 @@
 //! Stories of the controller: each file of `tests/stories/controller` is a list of verbs (`> …`)
-//! with what the core answered and wrote after each. `UPDATE=1 cargo test` writes the traces anew.
+//! with what the core replied and wrote after each. `UPDATE=1 cargo test` rewrites the traces.
 
 mod producer_ids;
 mod schema;

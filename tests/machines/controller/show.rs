@@ -1,4 +1,4 @@
-//! Records and answers as a story shows them.
+//! Records and replies as a story shows them.
 
 use std::fmt::Write as _;
 
@@ -126,7 +126,7 @@ fn error(what: &str, code: i32, message: Option<&String>) -> String {
     format!("{what}: {name}{}", message.map_or(String::new(), |m| format!(" ({m})")))
 }
 
-pub(crate) fn answer(reply: Reply) -> String {
+pub(crate) fn show_reply(reply: Reply) -> String {
     let r = match reply {
         Reply::Nothing => return String::new(),
         Reply::Heartbeat(h) if h.error == 0 => {

@@ -1,4 +1,4 @@
-//! What the verbs of a story ask of the controller.
+//! The controller commands for a story's verbs.
 
 use vltava_app::base::{Mono, NodeId, Uuid};
 use vltava_app::controller::command::SubmitCommand;

@@ -10,7 +10,7 @@ use vltava_app::metadata::{Image, Loader, Position, Record};
 use vltava_app::pb::controller as pb;
 
 use super::schema::SmallSchema;
-use super::show::{answer, show};
+use super::show::{show, show_reply};
 use super::words::Words;
 
 pub(crate) struct World {
@@ -111,7 +111,7 @@ impl World {
         }
         assert!(self.core.index_is_true_to(self.loader.image()), "the index follows the image");
         for outcome in std::mem::take(&mut self.owed) {
-            let text = answer(outcome.settle(self.loader.image()));
+            let text = show_reply(outcome.settle(self.loader.image()));
             if !text.is_empty() {
                 self.say(&text);
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use vltava_app::{
     base::{ErrorCode, Mono},
     record::Scratch,
-    replica::{cut_off_driver::turn_away, isolation::note_heartbeat},
+    replica::{cut_off_driver::reject_waiting, isolation::note_heartbeat},
     testing::{batches::Batch, clock::SimClock},
 };
 
@@ -24,13 +24,13 @@ fn producers_may_return_after_a_heartbeat_without_a_lease() {
         let records = Bytes::from(Batch::of(1, 10, node.now().wall_ms).bytes());
         let done =
             slot.lock().produce(&records, None, true, 9, node.now(), &mut Scratch::default());
-        done.map(|receipt| receipt.last_offset).map_err(|refusal| refusal.code)
+        done.map(|receipt| receipt.last_offset).map_err(|rejection| rejection.code)
     };
 
     assert_eq!(produce(), Ok(0));
     let _waiting = slot.lock().await_committed(0);
     clock.advance_ms(2000);
-    assert_eq!(turn_away(&node.table, Duration::from_secs(1)), 1);
+    assert_eq!(reject_waiting(&node.table, Duration::from_secs(1)), 1);
     assert_eq!(produce(), Err(ErrorCode::NotLeaderOrFollower));
 
     note_heartbeat(&node.table);

@@ -121,7 +121,7 @@ fn a_new_replica_begins_where_its_leaders_log_does() {
         produce(&a, &sa, 5, 700, n);
     }
     sa.lock().log.delete_below(20, vltava_app::log::gate::Reason::DeleteRecords, a.now()).unwrap();
-    assert_eq!(b.pull(&sb, &a, &sa), Followed::AskBounds);
+    assert_eq!(b.pull(&sb, &a, &sa), Followed::QueryBounds);
     assert!(sb.lock().next_fetch(b.now()).is_none(), "the leader's bounds come first");
     let moved = Followed::Moved { bytes: 0 };
     assert_eq!(sb.lock().bounded(bounds(&sa), b.now()), moved);
@@ -137,7 +137,7 @@ fn records_deleted_out_of_the_middle_of_a_batch_are_no_hindrance() {
     produce(&a, &sa, 10, 10, 1);
     c.catch_up(&sc, &a, &sa);
     sa.lock().log.delete_below(4, vltava_app::log::gate::Reason::DeleteRecords, a.now()).unwrap();
-    assert_eq!(b.pull(&sb, &a, &sa), Followed::AskBounds);
+    assert_eq!(b.pull(&sb, &a, &sa), Followed::QueryBounds);
     sb.lock().bounded(bounds(&sa), b.now());
     assert_eq!(ends(&sb), (4, 4, 4));
     let anew = b.pull(&sb, &a, &sa);
@@ -190,12 +190,12 @@ fn the_log_start_follows_the_leaders_up_to_the_high_watermark() {
         c.catch_up(&sc, &a, &sa);
     }
     let position = sb.lock().next_fetch(b.now()).unwrap();
-    let mut answer = b.answer(&a, &sa, &position);
-    answer.log_start = 15;
-    assert_eq!(sb.lock().fetched(&answer, b.now()), Followed::Same);
+    let mut reply = b.respond(&a, &sa, &position);
+    reply.log_start = 15;
+    assert_eq!(sb.lock().fetched(&reply, b.now()), Followed::Same);
     assert_eq!(ends(&sb), (15, 20, 20));
-    answer.log_start = 99;
-    assert_eq!(sb.lock().fetched(&answer, b.now()), Followed::Same);
+    reply.log_start = 99;
+    assert_eq!(sb.lock().fetched(&reply, b.now()), Followed::Same);
     assert_eq!(ends(&sb), (20, 20, 20));
 }
 
@@ -206,7 +206,7 @@ fn what_cannot_be_appended_is_put_off_and_changes_nothing() {
     b.catch_up(&sb, &a, &sa);
     produce(&a, &sa, 3, 10, 1);
     let position = sb.lock().next_fetch(b.now()).unwrap();
-    let good = b.answer(&a, &sa, &position);
+    let good = b.respond(&a, &sa, &position);
     let with = |records: Vec<u8>| FetchedPartition { records: records.into(), ..good.clone() };
     let mut flipped = good.records.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
@@ -249,7 +249,7 @@ fn records_are_found_by_their_time_where_the_disk_must_be_waited_for() {
     }
     let ask = |epoch, timestamp| {
         let found = slot.offset_for(epoch, timestamp, Isolation::LogEnd, node.now());
-        found.map(|f| (f.timestamp, f.offset)).map_err(|refusal| refusal.code)
+        found.map(|f| (f.timestamp, f.offset)).map_err(|rejection| rejection.code)
     };
     let first = node.now().wall_ms - 490;
     for file in [".log", ".index", ".timeindex"] {
@@ -373,7 +373,7 @@ fn a_follower_that_the_controller_keeps_out_does_not_delay_commits() {
     let proposal = sa.lock().isr_proposal(a.now()).unwrap();
     produce(&a, &sa, 3, 10, 1);
     assert_eq!(ends(&sa).1, 0, "it may be in the ISR by now");
-    assert!(sa.lock().isr_answered(&proposal, Err(ErrorCode::IneligibleReplica), a.now()));
+    assert!(sa.lock().on_isr_response(&proposal, Err(ErrorCode::IneligibleReplica), a.now()));
     assert_eq!(ends(&sa).1, 3);
     b.catch_up(&sb, &a, &sa);
     assert!(!sa.lock().wants_proposal(a.now()), "fetches do not repeat the proposal");

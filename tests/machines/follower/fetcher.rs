@@ -1,4 +1,4 @@
-//! A fetcher against a leader that is told what to answer, over a real socket.
+//! A fetcher against a leader with scripted responses, over a real socket.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use vltava_app::{
     },
     replica::{
         fetcher::{
-            fetch_driver::{FetchTerms, Fetchers},
+            fetch_driver::{FetcherConfig, Fetchers},
             frames::FetchSize,
         },
         publish::Following,
@@ -40,13 +40,13 @@ use vltava_app::{
 
 use super::world::{Node, TOPIC_ID, ends, registration};
 
-/// What the leader was asked, and the way to answer.
-enum Asked {
+/// A request to the leader, and its response channel.
+enum LeaderRequest {
     Fetch(FetchRequest, oneshot::Sender<FetchResponse>),
     Bounds(ListOffsetsRequest, oneshot::Sender<ListOffsetsResponse>),
 }
 
-struct Script(mpsc::UnboundedSender<Asked>);
+struct Script(mpsc::UnboundedSender<LeaderRequest>);
 
 impl Service for Script {
     type Session = ();
@@ -63,12 +63,12 @@ impl Service for Script {
             Some(ApiKey::Fetch) => {
                 let (sender, pending) = pending(id, version);
                 let request = FetchRequest::decode(&mut r, version).unwrap();
-                (Asked::Fetch(request, sender), pending)
+                (LeaderRequest::Fetch(request, sender), pending)
             }
             Some(ApiKey::ListOffsets) => {
                 let (sender, pending) = pending(id, version);
                 let request = ListOffsetsRequest::decode(&mut r, version).unwrap();
-                (Asked::Bounds(request, sender), pending)
+                (LeaderRequest::Bounds(request, sender), pending)
             }
             other => panic!("{other:?}"),
         };
@@ -77,16 +77,16 @@ impl Service for Script {
     }
 }
 
-/// An answer that comes from the test; without one the connection ends.
+/// A response that the test supplies; without one the connection ends.
 fn pending<M: Message + Send + 'static>(id: i32, version: i16) -> (oneshot::Sender<M>, Dispatch) {
     let (sender, receiver) = oneshot::channel::<M>();
-    let answer = Box::pin(async move {
+    let reply = Box::pin(async move {
         match receiver.await {
             Ok(m) => Response::from(encode_response(id, &m, version).unwrap()),
             Err(_) => Response { close_after: true, ..Response::default() },
         }
     });
-    (sender, Dispatch::Pending(answer))
+    (sender, Dispatch::Pending(reply))
 }
 
 struct World {
@@ -94,7 +94,7 @@ struct World {
     clock: Arc<SimClock>,
     fetchers: Fetchers,
     listener: ListenerHandle,
-    asked: mpsc::UnboundedReceiver<Asked>,
+    requests: mpsc::UnboundedReceiver<LeaderRequest>,
     _epoch: watch::Sender<i64>,
 }
 
@@ -102,14 +102,14 @@ impl World {
     async fn new(durable: bool) -> Self {
         let clock = Arc::new(SimClock::new(1_000));
         let node = Node::new(2, &clock, durable);
-        let (tell, asked) = mpsc::unbounded_channel();
+        let (tell, requests) = mpsc::unbounded_channel();
         let config = ListenerConfig::new("INTERNAL", "127.0.0.1", 0);
         let quota = Arc::new(ConnectionQuota::new(ConnectionLimits::default()));
         let shared = Shared { memory: Arc::new(Memory::new(1 << 20, 1 << 20)), quota };
         let listener = Listener::bind(config).await.unwrap();
         let listener = listener.serve(Arc::new(Script(tell)), shared);
         let (epoch, watch) = watch::channel(55);
-        let terms = FetchTerms {
+        let opts = FetcherConfig {
             credentials: Credentials::default(),
             fetchers: 1,
             listener: "INTERNAL".to_owned(),
@@ -124,8 +124,8 @@ impl World {
             receive_buffer_bytes: None,
             from_source: false,
         };
-        let fetchers = Fetchers::new(Arc::clone(&node.table), terms, watch, Arc::default());
-        Self { node, clock, fetchers, listener, asked, _epoch: epoch }
+        let fetchers = Fetchers::new(Arc::clone(&node.table), opts, watch, Arc::default());
+        Self { node, clock, fetchers, listener, requests, _epoch: epoch }
     }
 
     /// The leader as it registered under `epoch`.
@@ -172,25 +172,25 @@ impl World {
         self.fetchers.update(changes, &brokers);
     }
 
-    async fn next(&mut self) -> Asked {
-        let asked = tokio::time::timeout(Duration::from_secs(60), self.asked.recv());
+    async fn next(&mut self) -> LeaderRequest {
+        let asked = tokio::time::timeout(Duration::from_secs(60), self.requests.recv());
         asked.await.expect("the fetcher asks").unwrap()
     }
 
     async fn fetch(&mut self) -> (FetchRequest, oneshot::Sender<FetchResponse>) {
         match self.next().await {
-            Asked::Fetch(request, answer) => (request, answer),
-            Asked::Bounds(request, _) => panic!("{request:?}"),
+            LeaderRequest::Fetch(request, reply) => (request, reply),
+            LeaderRequest::Bounds(request, _) => panic!("{request:?}"),
         }
     }
 
     async fn bounds(&mut self) -> (i64, oneshot::Sender<ListOffsetsResponse>) {
         match self.next().await {
-            Asked::Bounds(request, answer) => {
+            LeaderRequest::Bounds(request, reply) => {
                 assert_eq!((request.replica_id, &*request.topics[0].name), (2, "t"));
-                (request.topics[0].partitions[0].timestamp, answer)
+                (request.topics[0].partitions[0].timestamp, reply)
             }
-            Asked::Fetch(request, _) => panic!("{request:?}"),
+            LeaderRequest::Fetch(request, _) => panic!("{request:?}"),
         }
     }
 }
@@ -221,7 +221,7 @@ fn failed(partition: i32, error_code: ErrorCode) -> PartitionData {
     PartitionData { error_code, ..data(partition, -1, None) }
 }
 
-fn told(session_id: i32, partitions: Vec<PartitionData>) -> FetchResponse {
+fn fetch_response(session_id: i32, partitions: Vec<PartitionData>) -> FetchResponse {
     let topic = FetchableTopicResponse {
         topic_id: TOPIC_ID,
         partitions,
@@ -250,18 +250,18 @@ async fn only_what_moved_is_named_again() {
     let mut w = World::new(false).await;
     let (s0, s1) = (w.node.make(0), w.node.make(1));
     w.follow(&[&s0, &s1], 4);
-    let (request, answer) = w.fetch().await;
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (0, 0, vec![(0, 0, -1), (1, 0, -1)], vec![]));
     let state = &request.replica_state;
     assert_eq!((state.replica_id, state.replica_epoch), (2, 55));
     assert_eq!(request.topics[0].partitions[0].current_leader_epoch, 4);
     let batch = Batch::of(3, 10, 0).at(0, 4);
-    answer.send(told(77, vec![data(0, 2, Some(&batch)), data(1, 0, None)])).unwrap();
-    let (request, answer) = w.fetch().await;
+    reply.send(fetch_response(77, vec![data(0, 2, Some(&batch)), data(1, 0, None)])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 1, vec![(0, 3, 4)], vec![]));
     assert_eq!((ends(&s0), ends(&s1)), ((0, 2, 3), (0, 0, 0)));
-    answer.send(told(77, vec![data(0, 3, None)])).unwrap();
-    let (request, _answer) = w.fetch().await;
+    reply.send(fetch_response(77, vec![data(0, 3, None)])).unwrap();
+    let (request, _reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 2, vec![], vec![]), "a mark is no new position");
     assert_eq!(ends(&s0), (0, 3, 3));
     w.fetchers.stop().await;
@@ -272,21 +272,21 @@ async fn partitions_that_come_and_go_do_not_wait_for_an_answer() {
     let mut w = World::new(false).await;
     let (s0, s1) = (w.node.make(0), w.node.make(1));
     w.follow(&[&s0], 4);
-    w.fetch().await.1.send(told(77, vec![])).unwrap();
+    w.fetch().await.1.send(fetch_response(77, vec![])).unwrap();
     let (_, parked) = w.fetch().await;
     w.follow(&[&s0, &s1], 5);
-    let (request, answer) = w.fetch().await;
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 2, vec![(0, 0, -1), (1, 0, -1)], vec![]));
-    // What was asked under the older epoch is of no use any more.
+    // A request made under the older epoch is obsolete.
     let old = Batch::of(1, 10, 0).at(0, 4);
-    parked.send(told(77, vec![data(0, 0, Some(&old))])).unwrap();
+    parked.send(fetch_response(77, vec![data(0, 0, Some(&old))])).unwrap();
     let new = Batch::of(2, 10, 0).at(0, 5);
-    answer.send(told(77, vec![data(0, 0, Some(&new))])).unwrap();
+    reply.send(fetch_response(77, vec![data(0, 0, Some(&new))])).unwrap();
     let (request, parked) = w.fetch().await;
     assert_eq!(plain(&request), (77, 3, vec![(0, 2, 5)], vec![]));
     assert_eq!(w.fetchers.partitions(), 2);
     w.change(&[&s0], &registration(2, 6));
-    let (request, _answer) = w.fetch().await;
+    let (request, _reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 4, vec![], vec![0]));
     assert_eq!(w.fetchers.partitions(), 1);
     drop(parked);
@@ -298,7 +298,7 @@ async fn more_fetchers_share_the_partitions() {
     let mut w = World::new(false).await;
     let (s0, s1) = (w.node.make(0), w.node.make(1));
     w.follow(&[&s0, &s1], 4);
-    w.fetch().await.1.send(told(77, vec![])).unwrap();
+    w.fetch().await.1.send(fetch_response(77, vec![])).unwrap();
     let (_, _parked) = w.fetch().await;
     let brokers = w.brokers(7);
     w.fetchers.resize(2, &brokers);
@@ -318,25 +318,25 @@ async fn refused_partitions_are_put_off_and_lost_sessions_opened_anew() {
     let (s0, s1) = (w.node.make(0), w.node.make(1));
     w.follow(&[&s0, &s1], 4);
     let early = failed(0, ErrorCode::UnknownLeaderEpoch);
-    w.fetch().await.1.send(told(77, vec![early])).unwrap();
-    let (request, answer) = w.fetch().await;
+    w.fetch().await.1.send(fetch_response(77, vec![early])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 1, vec![], vec![0]));
     w.clock.advance_ms(10);
-    answer.send(told(77, vec![])).unwrap();
-    let (request, answer) = w.fetch().await;
+    reply.send(fetch_response(77, vec![])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 2, vec![(0, 0, -1)], vec![]));
-    answer.send(refused(ErrorCode::FetchSessionIdNotFound)).unwrap();
-    let (request, answer) = w.fetch().await;
+    reply.send(refused(ErrorCode::FetchSessionIdNotFound)).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (0, 0, vec![(0, 0, -1), (1, 0, -1)], vec![]));
-    answer.send(told(78, vec![failed(1, ErrorCode::FencedLeaderEpoch)])).unwrap();
-    let (request, answer) = w.fetch().await;
+    reply.send(fetch_response(78, vec![failed(1, ErrorCode::FencedLeaderEpoch)])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (78, 1, vec![], vec![1]));
-    answer.send(refused(ErrorCode::InvalidFetchSessionEpoch)).unwrap();
-    let (request, answer) = w.fetch().await;
+    reply.send(refused(ErrorCode::InvalidFetchSessionEpoch)).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (78, 0, vec![(0, 0, -1)], vec![]), "1 waits for metadata");
     w.follow(&[&s1], 5);
-    answer.send(told(79, vec![])).unwrap();
-    let (request, _answer) = w.fetch().await;
+    reply.send(fetch_response(79, vec![])).unwrap();
+    let (request, _reply) = w.fetch().await;
     assert_eq!(plain(&request), (79, 1, vec![(1, 0, -1)], vec![]));
     w.fetchers.stop().await;
 }
@@ -347,7 +347,7 @@ async fn out_of_range_asks_for_the_leaders_bounds() {
     let s0 = w.node.make(0);
     w.follow(&[&s0], 4);
     let out = failed(0, ErrorCode::OffsetOutOfRange);
-    w.fetch().await.1.send(told(77, vec![out.clone()])).unwrap();
+    w.fetch().await.1.send(fetch_response(77, vec![out.clone()])).unwrap();
     let (timestamp, latest) = w.bounds().await;
     assert_eq!(timestamp, -1);
     let (timestamp, earliest) = w.bounds().await;
@@ -356,19 +356,19 @@ async fn out_of_range_asks_for_the_leaders_bounds() {
     assert_eq!(plain(&request), (77, 1, vec![], vec![0]));
     latest.send(at(30)).unwrap();
     earliest.send(at(20)).unwrap();
-    forgets.send(told(0, vec![])).unwrap();
-    let (request, answer) = w.fetch().await;
+    forgets.send(fetch_response(0, vec![])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (0, 0, vec![(0, 20, -1)], vec![]));
     assert_eq!(ends(&s0), (20, 20, 20));
-    // Logs that part are cut, and the next question tells.
+    // Divergent logs are truncated, as the next request shows.
     let batch = Batch::of(5, 10, 0).at(20, 4);
-    answer.send(told(78, vec![data(0, 20, Some(&batch))])).unwrap();
-    let (request, answer) = w.fetch().await;
+    reply.send(fetch_response(78, vec![data(0, 20, Some(&batch))])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (78, 1, vec![(0, 25, 4)], vec![]));
     let parts = EpochEndOffset { epoch: 4, end_offset: 20 };
     let parted = PartitionData { diverging_epoch: parts, ..data(0, 20, None) };
-    answer.send(told(78, vec![parted])).unwrap();
-    let (request, _answer) = w.fetch().await;
+    reply.send(fetch_response(78, vec![parted])).unwrap();
+    let (request, _reply) = w.fetch().await;
     assert_eq!(plain(&request), (78, 2, vec![(0, 20, -1)], vec![]));
     w.fetchers.stop().await;
 }
@@ -379,10 +379,10 @@ async fn a_broken_connection_and_a_restarted_leader_begin_anew() {
     let s0 = w.node.make(0);
     w.follow(&[&s0], 4);
     let batch = Batch::of(3, 10, 0).at(0, 4);
-    w.fetch().await.1.send(told(77, vec![data(0, 0, Some(&batch))])).unwrap();
-    let (request, answer) = w.fetch().await;
+    w.fetch().await.1.send(fetch_response(77, vec![data(0, 0, Some(&batch))])).unwrap();
+    let (request, reply) = w.fetch().await;
     assert_eq!(plain(&request), (77, 1, vec![(0, 3, 4)], vec![]));
-    drop(answer);
+    drop(reply);
     let (request, _parked) = w.fetch().await;
     assert_eq!(plain(&request), (0, 0, vec![(0, 3, 4)], vec![]), "the connection broke");
     let brokers = w.brokers(8);
@@ -400,7 +400,7 @@ async fn in_the_durable_mode_what_came_is_flushed_before_it_is_told() {
     let s0 = w.node.make(0);
     w.follow(&[&s0], 4);
     let batch = Batch::of(3, 10, 0).at(0, 4);
-    w.fetch().await.1.send(told(77, vec![data(0, 0, Some(&batch))])).unwrap();
+    w.fetch().await.1.send(fetch_response(77, vec![data(0, 0, Some(&batch))])).unwrap();
     let (request, _parked) = w.fetch().await;
     assert_eq!(plain(&request), (77, 1, vec![(0, 3, 4)], vec![]));
     assert_eq!(s0.lock().log.flushed_offset(), 3);

@@ -22,7 +22,7 @@ impl Leader {
         let now = self.0.now();
         let records = Bytes::from(Batch::of(1, 10, now.wall_ms).by(producer, 0, sequence).bytes());
         let done = self.1.lock().produce(&records, None, false, 11, now, &mut Scratch::default());
-        done.map(|receipt| receipt.base_offset).map_err(|refusal| refusal.code)
+        done.map(|receipt| receipt.base_offset).map_err(|rejection| rejection.code)
     }
 }
 

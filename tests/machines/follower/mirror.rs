@@ -47,10 +47,10 @@ fn led_by(leader: i32, epoch: LeaderEpoch) -> PartitionRegistration {
     PartitionRegistration { replicas: both.into(), isr: both.into(), ..registration }
 }
 
-fn refusal(node: &Node, slot: &Slot) -> Option<ErrorCode> {
+fn rejection(node: &Node, slot: &Slot) -> Option<ErrorCode> {
     let batch = Batch::of(1, 10, node.now().wall_ms).bytes().into();
     let done = slot.lock().produce(&batch, None, true, 9, node.now(), &mut Default::default());
-    done.err().map(|refusal| refusal.code)
+    done.err().map(|rejection| rejection.code)
 }
 
 #[test]
@@ -83,9 +83,9 @@ fn a_copy_has_the_bytes_and_epochs_of_its_source_and_others_follow_it() {
     }
 
     // Clients write in the leader's own epoch.
-    assert_eq!(refusal(&other, &follower), Some(ErrorCode::PolicyViolation));
+    assert_eq!(rejection(&other, &follower), Some(ErrorCode::PolicyViolation));
     follower.lock().configure(written_by(&other, Writers::Clients));
-    assert_eq!(refusal(&other, &follower), None);
+    assert_eq!(rejection(&other, &follower), None);
     assert_eq!(follower.lock().log.epoch_at(13, other.now()).unwrap(), Some(FIRST + 1));
     assert_eq!(follower.lock().log.epoch_at(12, other.now()).unwrap(), Some(4));
     assert_eq!(follower.lock().next_fetch(other.now()), None, "it reads there no more");

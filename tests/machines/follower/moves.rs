@@ -1,11 +1,11 @@
-//! When the leader of a moving partition asks for safe copies.
+//! When the leader of a moving partition requests safe copies.
 
 use std::sync::Arc;
 
 use vltava_app::{
     base::NodeId,
     metadata::topics::Exceptional,
-    replica::{handover::schedule::Schedule, partition::leader::IsrAnswer},
+    replica::{handover::schedule::Schedule, partition::leader::CommittedIsr},
     testing::clock::SimClock,
 };
 
@@ -31,8 +31,8 @@ fn a_move_resumes_when_the_awaited_replica_joins_and_the_response_precedes_the_m
     let proposal = led.lock().isr_proposal(leader.now()).unwrap();
     p.isr = proposal.isr.iter().map(|(id, _)| *id).collect();
     p.partition_epoch = 2;
-    let answer = IsrAnswer { leader_epoch: 1, partition_epoch: 2, isr: p.isr.to_vec() };
-    led.lock().isr_answered(&proposal, Ok(answer), leader.now());
+    let reply = CommittedIsr { leader_epoch: 1, partition_epoch: 2, isr: p.isr.to_vec() };
+    led.lock().on_isr_response(&proposal, Ok(reply), leader.now());
     leader.learn(&led, &p);
     assert_eq!(schedule.run(&leader.table).syncs.len(), 1);
 }

@@ -8,7 +8,7 @@ use vltava_app::{
     record::{Scratch, control::EndTxnMarker, validate::Validated},
     replica::{
         late_txns_driver::LateTxns,
-        partition::{Isolation, Receipt, Refusal},
+        partition::{ApiError, Isolation, Receipt},
         table::Slot,
         txn::VerificationGuard,
     },
@@ -29,14 +29,14 @@ fn write(
     slot: &Slot,
     sequence: i32,
     guard: Option<VerificationGuard>,
-) -> Result<Receipt, Refusal> {
+) -> Result<Receipt, ApiError> {
     let batch = Batch::of(2, 10, node.now().wall_ms).by(PRODUCER.0, PRODUCER.1, sequence);
     let records = Bytes::from(batch.in_txn().bytes());
     let mut scratch = Scratch::default();
     slot.lock().produce(&records, guard, false, 11, node.now(), &mut scratch)
 }
 
-fn refusal(done: Result<Receipt, Refusal>) -> ErrorCode {
+fn rejection(done: Result<Receipt, ApiError>) -> ErrorCode {
     done.map_or_else(|r| r.code, |_| ErrorCode::None)
 }
 
@@ -65,7 +65,7 @@ fn an_open_transaction_goes_on_under_the_next_leader() {
         }
     };
     elect(1, 1);
-    assert_eq!(refusal(write(a, sa, 0, None)), ErrorCode::InvalidTxnState, "nobody was asked");
+    assert_eq!(rejection(write(a, sa, 0, None)), ErrorCode::InvalidTxnState, "nobody was asked");
     let guard = begin(a, sa, 0);
     assert!(guard.is_some());
     assert_eq!(write(a, sa, 0, guard).unwrap().base_offset, 0);
@@ -79,7 +79,7 @@ fn an_open_transaction_goes_on_under_the_next_leader() {
 
     elect(2, 2);
     let late = write(a, sa, 2, None);
-    assert_eq!(refusal(late), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(rejection(late), ErrorCode::NotLeaderOrFollower);
     assert_eq!(begin(b, sb, 2), None, "it is open here too");
     assert_eq!(write(b, sb, 2, None).unwrap().base_offset, 2);
     let mut looks = LateTxns::new(60_000);
@@ -111,14 +111,14 @@ fn a_marker_between_the_question_and_the_append_voids_the_answer() {
     node.learn(&slot, &registration(1, 0));
     let guard = begin(&node, &slot, 0);
     end(&node, &slot, false);
-    assert_eq!(refusal(write(&node, &slot, 0, guard)), ErrorCode::InvalidTxnState);
+    assert_eq!(rejection(write(&node, &slot, 0, guard)), ErrorCode::InvalidTxnState);
     let again = begin(&node, &slot, 0);
     assert_ne!(again, guard);
-    assert_eq!(refusal(write(&node, &slot, 0, again)), ErrorCode::None);
-    // The coordinator could not be asked for the next one's first batch: no later one passes it.
+    assert_eq!(rejection(write(&node, &slot, 0, again)), ErrorCode::None);
+    // The coordinator was unreachable for the next one's first batch: no later one passes it.
     end(&node, &slot, true);
     begin(&node, &slot, 2);
     let guard = begin(&node, &slot, 4);
-    assert_eq!(refusal(write(&node, &slot, 4, guard)), ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(refusal(write(&node, &slot, 2, guard)), ErrorCode::None);
+    assert_eq!(rejection(write(&node, &slot, 4, guard)), ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(rejection(write(&node, &slot, 2, guard)), ErrorCode::None);
 }

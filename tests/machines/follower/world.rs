@@ -13,7 +13,7 @@ use vltava_app::{
     record::Rules,
     replica::{
         partition::{
-            Partition, Refusal,
+            ApiError, Partition,
             follower::{FetchPosition, FetchedPartition, Followed, LeaderBounds},
             lead::FollowerRead,
         },
@@ -103,15 +103,15 @@ impl Node {
         }
     }
 
-    /// Asks `leader` once and takes its answer.
+    /// Fetches from `leader` once and applies the response.
     pub(crate) fn pull(&self, slot: &Slot, leader: &Self, from: &Slot) -> Followed {
         let position = slot.lock().next_fetch(self.now()).expect("it follows somebody");
-        let answer = self.answer(leader, from, &position);
-        slot.lock().fetched(&answer, self.now())
+        let reply = self.respond(leader, from, &position);
+        slot.lock().fetched(&reply, self.now())
     }
 
-    /// What `leader` answers to this broker.
-    pub(crate) fn answer(
+    /// The response of `leader` to this broker.
+    pub(crate) fn respond(
         &self,
         leader: &Self,
         from: &Slot,
@@ -128,8 +128,8 @@ impl Node {
             at_least_one: true,
             may_wait: true,
         };
-        let got = from.lock().fetch_as_follower(&read, leader.now());
-        let mut answer = FetchedPartition {
+        let received = from.lock().fetch_as_follower(&read, leader.now());
+        let mut reply = FetchedPartition {
             fetch_offset: at.offset,
             leader_epoch: at.current_leader_epoch,
             error: ErrorCode::None,
@@ -138,31 +138,31 @@ impl Node {
             diverging: None,
             records: Bytes::new(),
         };
-        match got {
-            Err(Refusal { code, .. }) => answer.error = code,
-            Ok(got) => {
-                answer.high_watermark = got.found.marks.high_watermark;
-                answer.log_start = got.found.marks.log_start;
-                answer.diverging = got.diverging;
+        match received {
+            Err(ApiError { code, .. }) => reply.error = code,
+            Ok(received) => {
+                reply.high_watermark = received.found.marks.high_watermark;
+                reply.log_start = received.found.marks.log_start;
+                reply.diverging = received.diverging;
                 let mut bytes = Vec::new();
-                for slice in got.found.slices {
+                for slice in received.found.slices {
                     let at = bytes.len();
                     bytes.resize(at + slice.len, 0);
                     slice.file.read_exact_at(&mut bytes[at..], slice.pos).unwrap();
                 }
-                answer.records = bytes.into();
+                reply.records = bytes.into();
             }
         }
-        answer
+        reply
     }
 
-    /// Pulls until there is nothing new, asking for bounds where it must.
+    /// Pulls until there is nothing new, querying bounds where it must.
     pub(crate) fn catch_up(&self, slot: &Slot, leader: &Self, from: &Slot) {
         for _ in 0..100 {
             match self.pull(slot, leader, from) {
                 Followed::Moved { .. } => {}
                 Followed::Same => return,
-                Followed::AskBounds => {
+                Followed::QueryBounds => {
                     let bounds = bounds(from);
                     let done = slot.lock().bounded(bounds, self.now());
                     assert!(matches!(done, Followed::Moved { .. }), "{done:?}");
@@ -210,8 +210,8 @@ pub(crate) fn bytes_upto(node: &Node, slot: &Slot, upto: Offset) -> Vec<u8> {
     let mut partition = slot.lock();
     let (mut at, mut out) = (partition.log.log_start_offset(), Vec::new());
     while at < upto {
-        let got = partition.log.read(at, upto, usize::MAX, true, node.now()).unwrap();
-        for slice in got.slices {
+        let received = partition.log.read(at, upto, usize::MAX, true, node.now()).unwrap();
+        for slice in received.slices {
             let from = out.len();
             out.resize(from + slice.len, 0);
             slice.file.read_exact_at(&mut out[from..], slice.pos).unwrap();

@@ -10,7 +10,7 @@ use super::{
 use vltava_app::base::{ErrorCode, NodeId};
 use vltava_app::pb::controller as pb;
 
-fn told(code: ErrorCode, text: &str) -> (ErrorCode, Option<String>) {
+fn code_and_message(code: ErrorCode, text: &str) -> (ErrorCode, Option<String>) {
     (code, Some(text.to_owned()))
 }
 
@@ -51,13 +51,13 @@ fn more_replicas_than_brokers_are_refused() {
                 cannot be reached because only 2 broker(s) are registered or some brokers have all \
                 their log directories cordoned.";
     let refused = w.create_with(placed("t", 1, 3));
-    assert_eq!(refused, told(ErrorCode::InvalidReplicationFactor, text));
+    assert_eq!(refused, code_and_message(ErrorCode::InvalidReplicationFactor, text));
     w.kill(1);
     w.kill(2);
     let refused = w.create_with(placed("t", 1, 1));
     let text = "Unable to replicate the partition 1 time(s): All brokers are currently fenced, or \
                 have all their log directories cordoned.";
-    assert_eq!(refused, told(ErrorCode::InvalidReplicationFactor, text));
+    assert_eq!(refused, code_and_message(ErrorCode::InvalidReplicationFactor, text));
 }
 
 #[test]
@@ -67,18 +67,18 @@ fn wrong_assignments_are_refused() {
     let code = ErrorCode::InvalidReplicaAssignment;
     let unknown = "The manual partition assignment includes broker 9, but no such broker is \
                    registered.";
-    assert_eq!(refused(&[&[1, 9]]), told(code, unknown));
+    assert_eq!(refused(&[&[1, 9]]), code_and_message(code, unknown));
     let twice = "The manual partition assignment includes the broker 1 more than once.";
-    assert_eq!(refused(&[&[1, 2, 1]]), told(code, twice));
+    assert_eq!(refused(&[&[1, 2, 1]]), code_and_message(code, twice));
     let uneven = "The manual partition assignment includes a partition with 1 replica(s), but this \
                   is not consistent with previous partitions, which have 2 replica(s).";
-    assert_eq!(refused(&[&[1, 2], &[1]]), told(code, uneven));
+    assert_eq!(refused(&[&[1, 2], &[1]]), code_and_message(code, uneven));
     let empty = "The manual partition assignment includes an empty replica list.";
-    assert_eq!(refused(&[&[]]), told(code, empty));
+    assert_eq!(refused(&[&[]]), code_and_message(code, empty));
     w.kill(3);
     let fenced = "All brokers specified in the manual partition assignment for partition 0 are \
                   fenced or in controlled shutdown.";
-    assert_eq!(w.create_with(assigned("t", &[&[3]], &[])), told(code, fenced));
+    assert_eq!(w.create_with(assigned("t", &[&[3]], &[])), code_and_message(code, fenced));
     w.create("t", &[&[3, 1]]);
     assert_eq!(w.led("t", 0), (1, vec![1], vec![]), "a fenced replica starts outside the ISR");
 }
@@ -184,17 +184,21 @@ fn operators_elect_preferred_leaders() {
     w.kill(1);
     w.start(1);
     assert_eq!(w.isr("t", 0, &[2, 1]), ErrorCode::None);
-    let unavailable =
-        told(ErrorCode::PreferredLeaderNotAvailable, "The preferred leader was not available.");
-    let unneeded =
-        told(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition.");
-    let unknown = told(ErrorCode::UnknownTopicOrPartition, "No such partition as t-7");
+    let unavailable = code_and_message(
+        ErrorCode::PreferredLeaderNotAvailable,
+        "The preferred leader was not available.",
+    );
+    let unneeded = code_and_message(
+        ErrorCode::ElectionNotNeeded,
+        "Leader election not needed for topic partition.",
+    );
+    let unknown = code_and_message(ErrorCode::UnknownTopicOrPartition, "No such partition as t-7");
     let results = w.elect(0, Some(("t", &[0, 1, 2, 7])));
     assert_eq!((results[0].0, results[0].1.0), (0, ErrorCode::RequestTimedOut));
     assert_eq!(results[1..], [(1, unneeded), (2, unavailable.clone()), (7, unknown)]);
     w.live(1, &[1, 2]);
     assert_eq!(w.led("t", 0), (1, vec![2, 1], vec![]));
-    let unknown = told(ErrorCode::UnknownTopicOrPartition, "No such topic as x");
+    let unknown = code_and_message(ErrorCode::UnknownTopicOrPartition, "No such topic as x");
     assert_eq!(w.elect(0, Some(("x", &[0]))), [(0, unknown)]);
     assert_eq!(w.elect(0, None), [(2, unavailable)], "only those that need it are told");
 }
@@ -206,15 +210,17 @@ fn operators_elect_uncleanly() {
     assert_eq!(w.isr("t", 0, &[1]), ErrorCode::None);
     w.kill(3);
     w.kill(1);
-    let none = told(
+    let none = code_and_message(
         ErrorCode::EligibleLeadersNotAvailable,
         "Eligible topic partition leaders are not available.",
     );
     assert_eq!(w.elect(1, None), [(0, NONE), (1, none)]);
     assert_eq!(w.led("t", 0), (2, vec![2], vec![]));
     assert!(w.is_recovering("t", 0));
-    let unneeded =
-        told(ErrorCode::ElectionNotNeeded, "Leader election not needed for topic partition.");
+    let unneeded = code_and_message(
+        ErrorCode::ElectionNotNeeded,
+        "Leader election not needed for topic partition.",
+    );
     assert_eq!(w.elect(1, Some(("t", &[0]))), [(0, unneeded)]);
 }
 

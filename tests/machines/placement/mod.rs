@@ -1,4 +1,4 @@
-//! Stories of placement and leadership, told with the controller's core and its log alone.
+//! Stories of placement and leadership, run with the controller's core and its log alone.
 
 mod balancer;
 mod fleet;

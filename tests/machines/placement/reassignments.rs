@@ -1,11 +1,11 @@
-//! Stories of reassignments (KIP-455): partitions that move, that change their mind, that turn back.
+//! Stories of reassignments (KIP-455): partitions that move, change their target, or roll back.
 
 use super::world::{World, numbers};
 use vltava_app::{base::ErrorCode, controller::command::SubmitCommand, pb::controller as pb};
 
 const NONE: (ErrorCode, Option<String>) = (ErrorCode::None, None);
 
-fn told(code: ErrorCode, text: &str) -> (ErrorCode, Option<String>) {
+fn code_and_message(code: ErrorCode, text: &str) -> (ErrorCode, Option<String>) {
     (code, Some(text.to_owned()))
 }
 
@@ -78,7 +78,7 @@ fn a_smaller_factor_waits_for_every_target() {
 fn a_move_is_taken_back() {
     let mut w = world();
     let code = ErrorCode::NoReassignmentInProgress;
-    let idle = told(code, "No partition reassignment is in progress.");
+    let idle = code_and_message(code, "No partition reassignment is in progress.");
     assert_eq!(w.reassign("t", 0, None), idle);
     assert_eq!(w.reassign("t", 0, Some(&[4, 2, 3])), NONE);
     assert_eq!(w.isr("t", 0, &[1, 2, 3]), ErrorCode::None);
@@ -99,7 +99,7 @@ fn a_move_that_only_new_replicas_survive_is_taken_back_uncleanly_or_not_at_all()
     assert_eq!(lies(&w).1, [2, 4]);
     let text = "Unable to revert partition assignment for t:0 because it would require an unclean \
                 leader election.";
-    let refused = told(ErrorCode::InvalidReplicaAssignment, text);
+    let refused = code_and_message(ErrorCode::InvalidReplicaAssignment, text);
     assert_eq!(w.reassign("t", 0, None), refused);
     w.start(1);
     w.set("t", "unclean.leader.election.enable", "true");
@@ -125,20 +125,26 @@ fn wrong_targets_are_refused() {
     let mut w = world();
     let text = "The manual partition assignment includes broker 9, but no such broker is \
                 registered.";
-    let refused = told(ErrorCode::InvalidReplicaAssignment, text);
+    let refused = code_and_message(ErrorCode::InvalidReplicaAssignment, text);
     assert_eq!(w.reassign("t", 0, Some(&[1, 9])), refused);
     let text = "The manual partition assignment includes an empty replica list.";
-    let refused = told(ErrorCode::InvalidReplicaAssignment, text);
+    let refused = code_and_message(ErrorCode::InvalidReplicaAssignment, text);
     assert_eq!(w.reassign("t", 0, Some(&[])), refused);
     let code = ErrorCode::UnknownTopicOrPartition;
-    assert_eq!(w.reassign("t", 3, Some(&[1])), told(code, "Unable to find partition t:3."));
-    assert_eq!(w.reassign("x", 0, Some(&[1])), told(code, "Unable to find a topic named x."));
+    assert_eq!(
+        w.reassign("t", 3, Some(&[1])),
+        code_and_message(code, "Unable to find partition t:3.")
+    );
+    assert_eq!(
+        w.reassign("x", 0, Some(&[1])),
+        code_and_message(code, "Unable to find a topic named x.")
+    );
     let text = "The replication factor is changed from 3 to 2";
-    let refused = told(ErrorCode::InvalidReplicationFactor, text);
+    let refused = code_and_message(ErrorCode::InvalidReplicationFactor, text);
     assert_eq!(w.reassign_keeping("t", 0, Some(&[1, 2]), true), refused);
     assert_eq!(w.reassign_keeping("t", 0, Some(&[1, 2, 4]), true), NONE);
     let text = "The replication factor is changed from 3 to 4";
-    let refused = told(ErrorCode::InvalidReplicationFactor, text);
+    let refused = code_and_message(ErrorCode::InvalidReplicationFactor, text);
     assert_eq!(w.reassign_keeping("t", 0, Some(&[1, 2, 4, 5]), true), refused, "while it moves");
     assert_eq!(lies(&w), (vec![1, 2, 4, 3], vec![4], vec![3]));
 }

@@ -121,7 +121,7 @@ fn a_recreated_mirror_topic_waits_for_the_brokers_that_get_its_replicas() {
     w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
     w.beat(1);
 
-    let refusal = w.create_with(topic(&[1, 3])).1.unwrap();
-    assert!(refusal.contains("Broker 3"), "it may have had a replica earlier");
+    let rejection = w.create_with(topic(&[1, 3])).1.unwrap();
+    assert!(rejection.contains("Broker 3"), "it may have had a replica earlier");
     assert_eq!(w.create_with(topic(&[1])).0, ErrorCode::None);
 }

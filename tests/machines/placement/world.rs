@@ -1,5 +1,5 @@
 //! A controller core with its log and its brokers, driven by calls: what the stories of placement
-//! and leadership are told with.
+//! and leadership run on.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -47,7 +47,7 @@ impl ConfigSchema for AnyKey {
 }
 
 /// A code and its text, as a test compares them.
-pub(crate) type Told = (ErrorCode, Option<String>);
+pub(crate) type CodeAndMessage = (ErrorCode, Option<String>);
 
 /// Topic, partition, replicas, adding, removing of a move.
 type Move = (String, i32, Vec<i32>, Vec<i32>, Vec<i32>);
@@ -113,7 +113,7 @@ pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|n| n.0).collect()
 }
 
-/// An error code of an answer.
+/// An error code of a reply.
 pub(crate) fn code(number: i32) -> ErrorCode {
     ErrorCode::from_code(i16::try_from(number).unwrap())
 }
@@ -268,7 +268,7 @@ impl World {
         self.image().brokers().get(NodeId(broker)).map_or(-1, |b| b.epoch)
     }
 
-    /// A new life of the broker registers; the answer's code.
+    /// Registers a new broker incarnation; returns the code.
     pub(crate) fn register(&mut self, broker: i32, rack: Option<&str>, previous: i64) -> ErrorCode {
         let life = self.lives.entry(broker).or_default();
         *life += 1;
@@ -348,7 +348,7 @@ impl World {
         self.command(Command::BrokerGone { broker: NodeId(broker), epoch });
     }
 
-    pub(crate) fn create_with(&mut self, topic: pb::CreatableTopic) -> Told {
+    pub(crate) fn create_with(&mut self, topic: pb::CreatableTopic) -> CodeAndMessage {
         let reply = self.submit(SubmitCommand::CreateTopics(pb::CreateTopics {
             topics: vec![topic],
             validate_only: false,
@@ -492,7 +492,11 @@ impl World {
     }
 
     /// Elects in the partitions named, or everywhere: 0 preferred, 1 unclean.
-    pub(crate) fn elect(&mut self, kind: i32, which: Option<(&str, &[i32])>) -> Vec<(i32, Told)> {
+    pub(crate) fn elect(
+        &mut self,
+        kind: i32,
+        which: Option<(&str, &[i32])>,
+    ) -> Vec<(i32, CodeAndMessage)> {
         let topics = which.map(|(topic, partitions)| pb::TopicPartitions {
             topic: topic.to_owned(),
             partitions: partitions.to_vec(),
@@ -503,13 +507,18 @@ impl World {
             topics: topics.into_iter().collect(),
         };
         match self.submit(SubmitCommand::ElectLeaders(command)).reply {
-            Some(SubmitBody::ElectLeaders(b)) => told_of(b.topics),
+            Some(SubmitBody::ElectLeaders(b)) => codes_of(b.topics),
             other => panic!("{other:?}"),
         }
     }
 
     /// Moves a partition to these replicas, or takes the move back.
-    pub(crate) fn reassign(&mut self, topic: &str, partition: i32, to: Option<&[i32]>) -> Told {
+    pub(crate) fn reassign(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        to: Option<&[i32]>,
+    ) -> CodeAndMessage {
         self.reassign_keeping(topic, partition, to, false)
     }
 
@@ -520,14 +529,14 @@ impl World {
         partition: i32,
         to: Option<&[i32]>,
         keep: bool,
-    ) -> Told {
+    ) -> CodeAndMessage {
         let replicas = to.map(|nodes| pb::NodeList { nodes: nodes.to_vec() });
         let partitions = vec![pb::ReassignablePartition { partition, replicas }];
         let topics = vec![pb::ReassignableTopic { topic: topic.to_owned(), partitions }];
         let command =
             pb::AlterPartitionReassignments { topics, allow_replication_factor_change: !keep };
         match self.submit(SubmitCommand::AlterPartitionReassignments(command)).reply {
-            Some(SubmitBody::AlterPartitionReassignments(b)) => told_of(b.topics).remove(0).1,
+            Some(SubmitBody::AlterPartitionReassignments(b)) => codes_of(b.topics).remove(0).1,
             other => panic!("{other:?}"),
         }
     }
@@ -547,7 +556,7 @@ impl World {
     }
 }
 
-fn told_of(topics: Vec<pb::TopicPartitionResults>) -> Vec<(i32, Told)> {
+fn codes_of(topics: Vec<pb::TopicPartitionResults>) -> Vec<(i32, CodeAndMessage)> {
     let all = topics.into_iter().flat_map(|t| t.partitions);
     all.map(|p| (p.partition, (code(p.error), p.error_message))).collect()
 }

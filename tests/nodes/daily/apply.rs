@@ -129,11 +129,11 @@ fn a_broker_is_ready_only_when_its_files_are_applied() {
     assert!(status == 503 && text.contains("[+] broker:") && text.contains("[-] apply:"), "{text}");
     let config =
         vltava_app::tools::server_file::load(node.config().as_ref(), Vec::new()).unwrap().0;
-    assert!(vltava_app::tools::health_check::ask(&config).unwrap_err().contains("not applied"));
+    assert!(vltava_app::tools::health_check::probe(&config).unwrap_err().contains("not applied"));
     assert_fails(vltava_with(&[], &format!("doctor {}", node.config())), "is not applied yet");
     fs::create_dir(node.dir.join("files")).unwrap();
     fs::write(node.dir.join("files/t.yml"), topic("t", "partitions: 3")).unwrap();
-    eventually("it is healthy", || vltava_app::tools::health_check::ask(&config).is_ok());
+    eventually("it is healthy", || vltava_app::tools::health_check::probe(&config).is_ok());
     assert_eq!((node.get("/readyz", "*/*").unwrap().0, placement(&node, "t").len()), (200, 3));
 }
 

@@ -52,14 +52,14 @@ async fn acting_for_a_user_gains_nothing() {
     let node = Node::alone(&format!(
         "{AUTHORIZER}allow.everyone.if.no.acl.found=true\nsuper.users=User:root\n"
     ));
-    assert_eq!(node.ask(&act_as("root"), 0).error_code, denied);
+    assert_eq!(node.call(&act_as("root"), 0).error_code, denied);
 
     let node = Node::alone(&format!("{AUTHORIZER}super.users=User:ANONYMOUS\n"));
     let mut probe = Raw::connect(&node).await;
-    assert_eq!(probe.ask(&PasswordsRequest::default(), 0).await.error_code, ErrorCode::None);
-    assert_eq!(probe.ask(&act_as("alice"), 0).await.error_code, ErrorCode::None);
-    assert_eq!(probe.ask(&act_as("ANONYMOUS"), 0).await.error_code, denied);
-    assert_eq!(probe.ask(&PasswordsRequest::default(), 0).await.error_code, denied);
+    assert_eq!(probe.call(&PasswordsRequest::default(), 0).await.error_code, ErrorCode::None);
+    assert_eq!(probe.call(&act_as("alice"), 0).await.error_code, ErrorCode::None);
+    assert_eq!(probe.call(&act_as("ANONYMOUS"), 0).await.error_code, denied);
+    assert_eq!(probe.call(&PasswordsRequest::default(), 0).await.error_code, denied);
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn policies_judge_the_resulting_state_on_every_path() {
     }
     let topics =
         Some(vec![MetadataRequestTopic { name: Some("auto".into()), ..Default::default() }]);
-    let response = node.ask(
+    let response = node.call(
         &MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() },
         12,
     );
@@ -104,7 +104,7 @@ fn a_protected_topic_keeps_its_retention() {
         let resource_name = name.to_owned();
         let resource = AlterConfigsResource { resource_type, resource_name, configs: Vec::new() };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
-        node.ask(&request, 2).responses[0].error_code
+        node.call(&request, 2).responses[0].error_code
     };
 
     // A default may fall once no protected topic inherits it, also that of one broker.

@@ -144,9 +144,9 @@ fn the_users_of_the_nodes_are_spared() {
     }
 
     let prune = |options: &str| apply(node, &topic("t", ""), &format!("--prune users=.*{options}"));
-    let said = prune(" --dry-run").unwrap();
-    let removals: Vec<_> = said.lines().filter(|line| line.starts_with('-')).collect();
-    assert_eq!(removals, ["- user app: SCRAM-SHA-512 password"], "{said}");
+    let output = prune(" --dry-run").unwrap();
+    let removals: Vec<_> = output.lines().filter(|line| line.starts_with('-')).collect();
+    assert_eq!(removals, ["- user app: SCRAM-SHA-512 password"], "{output}");
 
     // Nobody else knows the user of a broker that is down.
     cluster.node_mut(2).stop();

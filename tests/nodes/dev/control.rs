@@ -131,8 +131,8 @@ fn the_ports_of_a_node_that_is_down_refuse_connections_and_go_to_nobody_else() {
     });
 
     for port in ports {
-        let refusal = TcpStream::connect(("127.0.0.1", port)).unwrap_err();
-        assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
+        let rejection = TcpStream::connect(("127.0.0.1", port)).unwrap_err();
+        assert_eq!(rejection.kind(), ErrorKind::ConnectionRefused);
     }
     // Linux picks from about 7,000 ports, so some of these would get one that is free.
     for _ in 0..30_000 {

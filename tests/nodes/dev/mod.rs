@@ -25,8 +25,8 @@ impl Dev {
         command.args(["dev", "--dir"]).arg(dir).args(words.split_whitespace());
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
-        let told: Vec<_> = lines.take_while(|line| !line.starts_with("Ctrl-C")).collect();
-        (Self(child), told.join("\n"))
+        let output: Vec<_> = lines.take_while(|line| !line.starts_with("Ctrl-C")).collect();
+        (Self(child), output.join("\n"))
     }
 }
 
@@ -64,20 +64,20 @@ fn a_cluster_starts_without_a_file_and_logs_what_happens() {
     let log = |id| fs::read_to_string(dir.path().join(format!("node-{id}/server.log"))).unwrap();
     let logs = || (1..=3).map(log).collect::<String>();
 
-    let (dev, told) = Dev::start(dir.path(), &format!("--nodes 3 --port {port}"));
-    assert!(told.contains(&format!("http://127.0.0.1:{}/", port + 2)), "{told}");
+    let (dev, message) = Dev::start(dir.path(), &format!("--nodes 3 --port {port}"));
+    assert!(message.contains(&format!("http://127.0.0.1:{}/", port + 2)), "{message}");
     let registry =
-        told.lines().find_map(|line| line.strip_prefix("  schema registry    ")).unwrap();
+        message.lines().find_map(|line| line.strip_prefix("  schema registry    ")).unwrap();
     assert!(!registry.ends_with(":8081"), "only a cluster on port 9092 takes that");
     assert!(control::http_get(registry, "/subjects", "").ends_with("[]"));
     tool(port, "topics --create --topic kept --replica-assignment 3:1:2");
-    // Only node 1 is sure to know of it by now, and the doctor asks its leader once.
+    // Only node 1 is sure to know of it by now, and the doctor queries its leader once.
     eventually("node 3 has the topic", || tool(port + 6, "topics --list").contains("kept"));
     let diagnosis = tool(port, "doctor --strict");
     assert!(diagnosis.ends_with("nothing is wrong\n"), "{diagnosis}");
     tool(port, "topics --create --topic gone");
     tool(port, "topics --delete --topic gone");
-    let third = told.lines().find(|line| line.trim_start().starts_with("node 3")).unwrap();
+    let third = message.lines().find(|line| line.trim_start().starts_with("node 3")).unwrap();
     kill("-KILL", third.rsplit(' ').next().unwrap());
     eventually("the leader moves", || {
         tool(port, "topics --describe --topic kept").contains("Leader: 1")

@@ -18,7 +18,7 @@ use rdkafka::{
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::harness::PATIENCE;
+use crate::harness::WAIT_TIMEOUT;
 
 pub(super) const BINARY: &str = env!("CARGO_BIN_EXE_vltava");
 
@@ -160,7 +160,7 @@ pub(super) fn produce(
     topic: &str,
     value: &str,
 ) -> Result<(), KafkaError> {
-    config.set("message.timeout.ms", PATIENCE.as_millis().to_string());
+    config.set("message.timeout.ms", WAIT_TIMEOUT.as_millis().to_string());
     let producer: FutureProducer = config.create().unwrap();
     let record = FutureRecord::<(), str>::to(topic).partition(0).payload(value);
     let delivery = producer.send_result(record).map_err(|(error, _)| error)?;
@@ -176,7 +176,7 @@ pub(super) fn consume(mut config: ClientConfig, topic: &str, count: usize) -> Ve
     let began = Instant::now();
     let mut values = Vec::new();
     while values.len() < count {
-        assert!(began.elapsed() < PATIENCE, "only {values:?} of {count} records");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "only {values:?} of {count} records");
         if let Some(Ok(record)) = consumer.poll(Duration::from_millis(100)) {
             values.push(record.payload_view::<str>().unwrap().unwrap().to_owned());
         }

@@ -13,7 +13,7 @@ use rdkafka::{
     message::OwnedMessage,
 };
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 
 /// A client that is soon back after a fault.
 pub(super) fn config(servers: &str) -> ClientConfig {
@@ -35,7 +35,7 @@ pub(crate) fn read(
     count: usize,
 ) -> Vec<OwnedMessage> {
     config.set("group.id", "none").set("enable.auto.commit", "false");
-    // The end is known when a fetch there is answered.
+    // The end is known when a fetch there returns.
     config.set("enable.partition.eof", "true").set("fetch.wait.max.ms", "10");
     let consumer: BaseConsumer = config.create().unwrap();
     let mut all = TopicPartitionList::new();
@@ -46,7 +46,7 @@ pub(crate) fn read(
     let (mut seen, mut unread) = (Vec::new(), (0..partitions).collect::<BTreeSet<_>>());
     let start = Instant::now();
     while seen.len() < count || !unread.is_empty() {
-        assert!(start.elapsed() < PATIENCE, "{} of {count} records came: {seen:?}", seen.len());
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{} of {count} records came: {seen:?}", seen.len());
         match consumer.poll(Duration::from_millis(100)) {
             Some(Ok(record)) => {
                 unread.insert(record.partition());

@@ -17,19 +17,19 @@ use super::{
 };
 
 /// What nodes of one cluster share; it goes with the last of them.
-pub(super) struct Home {
+pub(super) struct ClusterEnv {
     dir: tempfile::TempDir,
     /// By the port for clients.
     members: Mutex<BTreeMap<u16, Member>>,
 }
 
-impl Home {
+impl ClusterEnv {
     pub(super) fn members(&self) -> MutexGuard<'_, BTreeMap<u16, Member>> {
         self.members.lock().unwrap()
     }
 
-    /// A new folder for a node; two may have the same id.
-    pub(super) fn folder(&self, id: i32) -> PathBuf {
+    /// A new directory for a node; two may have the same id.
+    pub(super) fn node_dir(&self, id: i32) -> PathBuf {
         let mut dir = self.dir.path().join(id.to_string());
         if dir.exists() {
             dir.set_extension("twin");
@@ -42,7 +42,7 @@ impl Home {
 /// Nodes with the ids 1, 2, 3 and so on; they end with it.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
-    home: Arc<Home>,
+    home: Arc<ClusterEnv>,
 }
 
 impl Cluster {
@@ -77,10 +77,10 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes that have a folder and ports, and nothing else.
+    /// Nodes that have only a directory and ports.
     pub(crate) fn unformatted(roles: &[Roles]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let home = Arc::new(Home { dir, members: Mutex::default() });
+        let home = Arc::new(ClusterEnv { dir, members: Mutex::default() });
         let nodes = (1..).zip(roles).map(|(id, roles)| Node::new(&home, id, *roles)).collect();
         Self { nodes, home }
     }
@@ -141,7 +141,7 @@ impl Cluster {
         active.unwrap().1
     }
 
-    /// Waits until all brokers tell of all brokers.
+    /// Waits until all brokers list all brokers.
     pub(crate) fn await_brokers(&self) {
         let count = self.brokers().count();
         let all = |n: &Node| n.metadata().is_some_and(|m| m.brokers.len() == count);

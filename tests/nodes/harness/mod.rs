@@ -6,7 +6,7 @@
 //! cluster.create("t", 1);
 //! cluster.nodes[0].kill_and_restart();   // freeze and thaw, terminate, stop, lose a directory
 //! let seen = read(cluster.client(), "t", 1, 10);
-//! let answer = cluster.nodes[1].ask(&requests::find(0, "group"), 6);
+//! let response = cluster.nodes[1].call(&requests::find(0, "group"), 6);
 //! let mut raw = Raw::connect(&cluster.nodes[1]).await;
 //! ```
 //!
@@ -33,13 +33,13 @@ pub(crate) use node::{CLUSTER_ID, Node, Roles, binary};
 pub(crate) use raw::Raw;
 
 /// For what takes a moment, and far longer where the machine is slow.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until it is so.
 pub(crate) fn eventually(what: &str, mut is: impl FnMut() -> bool) {
     let start = Instant::now();
     while !is() {
-        assert!(start.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "not in time: {what}");
         sleep(Duration::from_millis(10));
     }
 }

@@ -1,4 +1,4 @@
-//! One node: its folder, its settings, its process, and what may happen to it.
+//! One node: its directory, its settings, its process, and what may happen to it.
 
 use std::{
     fs,
@@ -28,8 +28,8 @@ use vltava_app::{
 };
 
 use super::{
-    Cluster, PATIENCE, clients, cluster::Home, eventually, ports::free_port, propagation::Member,
-    requests,
+    Cluster, WAIT_TIMEOUT, clients, cluster::ClusterEnv, eventually, ports::free_port,
+    propagation::Member, requests,
 };
 
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAABA";
@@ -65,7 +65,7 @@ pub(crate) enum Roles {
 pub(crate) struct Node {
     pub(crate) id: i32,
     pub(crate) roles: Roles,
-    /// Its folder: `server.properties`, `node.log`, and what `log.dirs` names.
+    /// Its directory: `server.properties`, `node.log`, and what `log.dirs` names.
     pub(crate) dir: PathBuf,
     /// The log directory `data`, which it has unless its settings say otherwise.
     pub(crate) data: PathBuf,
@@ -76,7 +76,7 @@ pub(crate) struct Node {
     /// Where metrics and health may be served.
     pub(crate) http: u16,
     process: Option<Child>,
-    pub(super) home: Arc<Home>,
+    pub(super) home: Arc<ClusterEnv>,
 }
 
 impl Node {
@@ -85,9 +85,9 @@ impl Node {
         Cluster::of(1, settings).nodes.remove(0)
     }
 
-    /// A folder and ports; nothing is written or started.
-    pub(super) fn new(home: &Arc<Home>, id: i32, roles: Roles) -> Self {
-        let dir = home.folder(id);
+    /// A directory and ports; nothing is written or started.
+    pub(super) fn new(home: &Arc<ClusterEnv>, id: i32, roles: Roles) -> Self {
+        let dir = home.node_dir(id);
         let data = dir.join("data");
         let [port, controller, http] = [(); 3].map(|()| free_port());
         home.members().insert(port, Member { roles, pid: None, is_plaintext: false });
@@ -121,8 +121,8 @@ impl Node {
         self.dir.join("server.properties").to_str().unwrap().to_owned()
     }
 
-    /// Writes its file. `settings`: further lines, in which `DIR` stands for its folder and `HTTP` for
-    /// its port of that; they count more than what stands here.
+    /// Writes its file. `settings`: further lines, in which `DIR` stands for its directory and
+    /// `HTTP` for its HTTP port; they override what is set here.
     pub(crate) fn configure(&self, settings: &str) {
         let (client, controller) = (self.address(), self.controller_address());
         let (roles, listeners) = match self.roles {
@@ -193,8 +193,8 @@ impl Node {
         if self.is_broker() { self.port } else { self.controller }
     }
 
-    /// Starts it although it must refuse; tells what it says.
-    pub(crate) fn refusal(&self) -> String {
+    /// Starts it, expecting a failure; returns its output.
+    pub(crate) fn rejection(&self) -> String {
         let start = ["server", "start", &self.config()];
         let ran = vltava(&start).stderr(Stdio::piped()).output().unwrap();
         assert_eq!(ran.status.code(), Some(1));
@@ -211,7 +211,7 @@ impl Node {
     }
 
     /// The lines of its log that have `part` in them.
-    pub(crate) fn said(&self, part: &str) -> Vec<String> {
+    pub(crate) fn log_lines(&self, part: &str) -> Vec<String> {
         self.log().lines().filter(|l| l.contains(part)).map(str::to_owned).collect()
     }
 
@@ -233,37 +233,37 @@ impl Node {
         eventually(&format!("node {} says: {text}", self.id), || self.log().contains(text));
     }
 
-    /// Status and body of what it answers to `GET path`; `None` while it does not listen.
+    /// Status and body of its response to `GET path`; `None` while it does not listen.
     pub(crate) fn get(&self, path: &str, accept: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http)).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
         // Or the registry keeps the connection, and the read below lasts until it is idle.
         let headers = format!("Host: localhost\r\nAccept: {accept}\r\nConnection: close\r\n");
         let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
     }
 
-    /// The answer to one request, if there is one.
-    pub(crate) fn try_ask<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
-        ask_at(self.main_port(), request, version)
+    /// The response to one request, if there is one.
+    pub(crate) fn try_call<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
+        call_at(self.main_port(), request, version)
     }
 
-    pub(crate) fn ask<R: Request>(&self, request: &R, version: i16) -> R::Response {
-        self.try_ask(request, version).expect("an answer")
+    pub(crate) fn call<R: Request>(&self, request: &R, version: i16) -> R::Response {
+        self.try_call(request, version).expect("an answer")
     }
 
     /// What this broker says of all brokers and topics.
     pub(crate) fn metadata(&self) -> Option<MetadataResponse> {
-        self.try_ask(&MetadataRequest::default(), 12)
+        self.try_call(&MetadataRequest::default(), 12)
     }
 
     /// Makes a topic; its id.
     pub(crate) fn make(&self, topic: &CreateTopicsRequest) -> Uuid {
-        let made = self.ask(topic, 7).topics.remove(0);
+        let made = self.call(topic, 7).topics.remove(0);
         assert_eq!(made.error_code, ErrorCode::None, "{made:?}");
         self.await_metadata_everywhere();
         made.topic_id
@@ -280,7 +280,7 @@ impl Node {
         resource: (i8, &str),
         keys: &[(&str, Option<&str>)],
     ) -> AlterConfigsResourceResponse {
-        let response = self.ask(&requests::alter(resource, keys), 1).responses.remove(0);
+        let response = self.call(&requests::alter(resource, keys), 1).responses.remove(0);
         if response.error_code == ErrorCode::None {
             self.await_configs_everywhere(resource);
         }
@@ -310,10 +310,10 @@ impl Node {
         self.restart();
     }
 
-    /// It answers nothing, and its connections stay, until it is thawed.
+    /// It stops responding, and its connections stay, until it is thawed.
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
-        // Its threads may run on for a moment, and answer.
+        // Its threads may run on for a moment, and respond.
         waitpid(Some(self.pid()), WaitOptions::UNTRACED).unwrap();
     }
 
@@ -321,7 +321,7 @@ impl Node {
         self.signal(Signal::CONT);
     }
 
-    /// Asks it to end, as an operator does.
+    /// Signals it to stop, as an operator does.
     pub(crate) fn terminate(&self) {
         self.signal(Signal::TERM);
     }
@@ -374,9 +374,9 @@ impl Drop for Node {
     }
 }
 
-pub(super) fn ask_at<R: Request>(port: u16, request: &R, version: i16) -> Option<R::Response> {
+pub(super) fn call_at<R: Request>(port: u16, request: &R, version: i16) -> Option<R::Response> {
     let mut stream = dial(port).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let frame = to_bytes(&encode_request(1, Some("test"), request, version).unwrap()).unwrap();
     stream.write_all(&frame).ok()?;
     let mut length = [0; 4];

@@ -1,8 +1,8 @@
 //! Waits until every live broker has a change. Brokers apply metadata at their own pace, so a test
-//! that asks another broker right after a change would fail now and then.
+//! that queries another broker right after a change would fail now and then.
 //!
 //! A broker is live if its process runs, is not frozen, and is listed by the broker that has the
-//! change. Secured listeners are not asked: a failed authentication would show in logs and metrics.
+//! change. Secured listeners are skipped: a failed authentication would show in logs and metrics.
 
 use std::{collections::BTreeMap, fs};
 
@@ -15,7 +15,7 @@ use vltava_app::{
     },
 };
 
-use super::{Node, Roles, eventually, node::ask_at};
+use super::{Node, Roles, eventually, node::call_at};
 
 /// What the other nodes of a cluster know of one.
 #[derive(Clone, Copy)]
@@ -32,7 +32,7 @@ impl Member {
         stat.is_some_and(|stat| !stat.rsplit_once(") ").unwrap().1.starts_with(['T', 'Z']))
     }
 
-    fn can_be_asked(&self) -> bool {
+    fn is_reachable(&self) -> bool {
         self.roles != Roles::Controller && self.is_plaintext && self.runs()
     }
 }
@@ -61,7 +61,7 @@ impl Node {
     fn await_peers(&self, what: &str, has_change: impl Fn(u16, &MetadataResponse) -> bool) {
         eventually(&format!("every live broker has the {what} of node {}", self.id), || {
             let mut peers = self.home.members().clone();
-            peers.retain(|_, member| member.can_be_asked());
+            peers.retain(|_, member| member.is_reachable());
             if peers.remove(&self.port).is_none() || peers.is_empty() {
                 return true;
             }
@@ -75,7 +75,7 @@ impl Node {
 
     pub(crate) fn await_metadata_everywhere(&self) {
         self.await_peers("brokers, topics and leaders", |port, own| {
-            ask_at(port, &MetadataRequest::default(), 12).is_some_and(|view| covers(&view, own))
+            call_at(port, &MetadataRequest::default(), 12).is_some_and(|view| covers(&view, own))
         });
     }
 
@@ -90,7 +90,7 @@ impl Node {
             [ConfigSource::Default, ConfigSource::StaticBroker, ConfigSource::DynamicBroker];
 
         self.await_peers("configs", |port, _| {
-            let describe = |port| Some(ask_at(port, &request, 4)?.results.remove(0));
+            let describe = |port| Some(call_at(port, &request, 4)?.results.remove(0));
             let Some((own, other)) = describe(self.port).zip(describe(port)) else { return false };
             // Only its owner describes a single broker's configs.
             let is_shared =

@@ -12,16 +12,16 @@ use vltava_app::{
     },
 };
 
-use super::{Node, PATIENCE, requests};
+use super::{Node, WAIT_TIMEOUT, requests};
 
 pub(crate) struct Raw(PeerClient);
 
 impl Raw {
     pub(crate) async fn connect(node: &Node) -> Self {
-        Self::dial(node.port, PATIENCE).await.unwrap()
+        Self::dial(node.port, WAIT_TIMEOUT).await.unwrap()
     }
 
-    /// To any port of this machine; an answer is waited for so long.
+    /// To any port of this machine, with this request timeout.
     pub(crate) async fn dial(port: u16, request_timeout: Duration) -> Result<Self, NetError> {
         Self::enter("127.0.0.1", port, &PeerConfig { request_timeout, ..PeerConfig::new() }).await
     }
@@ -43,42 +43,42 @@ impl Raw {
         &mut self,
         version: i16,
     ) -> Result<R::Response, NetError> {
-        let answer = self.0.receive().await?;
-        Ok(decode_response(&answer, version).unwrap().1)
+        let response = self.0.receive().await?;
+        Ok(decode_response(&response, version).unwrap().1)
     }
 
-    pub(crate) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
-        self.try_ask(request, version).await.unwrap()
+    pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+        self.try_call(request, version).await.unwrap()
     }
 
-    /// The answer, if one comes.
-    pub(crate) async fn try_ask<R: Request>(
+    /// The response, if one comes.
+    pub(crate) async fn try_call<R: Request>(
         &mut self,
         request: &R,
         version: i16,
     ) -> Result<R::Response, NetError> {
-        let answer =
+        let response =
             self.0.call(encode_request(1, Some("test"), request, version).unwrap()).await?;
-        Ok(decode_response(&answer, version).unwrap().1)
+        Ok(decode_response(&response, version).unwrap().1)
     }
 
     /// Makes a topic; its id.
     pub(crate) async fn make(&mut self, topic: &CreateTopicsRequest) -> Uuid {
-        let made = self.ask(topic, 7).await.topics.remove(0);
+        let made = self.call(topic, 7).await.topics.remove(0);
         assert_eq!(made.error_code, ErrorCode::None, "{made:?}");
         made.topic_id
     }
 
     /// The coordinator of a group (0), a transaction (1) or a share partition (2), as soon as there is
-    /// one. The first question makes the topic in which it keeps them.
+    /// one. The first request creates the topic that stores them.
     pub(crate) async fn coordinator(&mut self, key_type: i8, key: &str) -> Coordinator {
         let start = Instant::now();
         loop {
-            let found = self.ask(&requests::find(key_type, key), 6).await.coordinators.remove(0);
+            let found = self.call(&requests::find(key_type, key), 6).await.coordinators.remove(0);
             if found.error_code == ErrorCode::None {
                 return found;
             }
-            assert!(start.elapsed() < PATIENCE, "{found:?}");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{found:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

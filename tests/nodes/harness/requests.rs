@@ -78,7 +78,7 @@ pub(crate) fn alter(
     IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
 }
 
-/// Asks for the coordinator of a group (0), a transaction (1) or a share partition (2).
+/// A request for the coordinator of a group (0), a transaction (1) or a share partition (2).
 pub(crate) fn find(key_type: i8, key: &str) -> FindCoordinatorRequest {
     FindCoordinatorRequest {
         key_type,

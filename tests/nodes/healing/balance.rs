@@ -52,10 +52,10 @@ fn a_new_broker_gets_its_share_and_is_decommissioned_across_a_controller_failove
     tool(cluster.node(1), "decommission 4 --no-wait --throttle 400K").unwrap();
     let active = cluster.active();
     cluster.nodes[active].kill_and_restart();
-    let said = tool(cluster.node(4), "decommission 4").unwrap();
+    let output = tool(cluster.node(4), "decommission 4").unwrap();
     assert!(
-        said.contains("Node 4 is decommissioned. Stop its process; its disks are no"),
-        "{said}"
+        output.contains("Node 4 is decommissioned. Stop its process; its disks are no"),
+        "{output}"
     );
     eventually("it is gone", || cluster.node(1).metadata().unwrap().brokers.len() == 3);
     assert_eq!([1, 2, 3, 4].map(|id| replicas_on(cluster.node(1), id)), [20, 20, 20, 0]);
@@ -227,17 +227,17 @@ fn a_drain_does_not_fill_a_disk_that_shrinks_meanwhile_even_without_a_controller
     cluster.await_brokers();
     cluster.node(2).make(&requests::place("t", &[&[2][..]; 4]));
     write(&cluster, "t", 4, 0..30_000);
-    let ask = |line: &str| tool(cluster.node(2), line).unwrap_or_else(|text| text);
-    eventually("the sizes are reported", || ask("balance status").contains(" 29."));
+    let send = |line: &str| tool(cluster.node(2), line).unwrap_or_else(|text| text);
+    eventually("the sizes are reported", || send("balance status").contains(" 29."));
     let filler = disk.0.join("filler");
     fs::write(&filler, vec![1; 65 << 20]).unwrap();
     // Broker 2 reports the host's disk, which can be equally full.
     let is_filled = |row: &str| row.starts_with("3 ") && row.contains(" 66 %");
-    eventually("the filler is reported", || ask("balance status").lines().any(is_filled));
+    eventually("the filler is reported", || send("balance status").lines().any(is_filled));
     assert_fails(tool(cluster.node(2), "decommission 2"), "no log directory that could take it");
 
     fs::remove_file(&filler).unwrap();
-    eventually("it starts", || ask("decommission 2 --no-wait --throttle 2M").contains("left"));
+    eventually("it starts", || send("decommission 2 --no-wait --throttle 2M").contains("left"));
     eventually("it copies", || disk.free_mib() < 99);
     cluster.node(1).freeze();
     let mut file = fs::File::create(&filler).unwrap();
@@ -248,10 +248,12 @@ fn a_drain_does_not_fill_a_disk_that_shrinks_meanwhile_even_without_a_controller
     cluster.node(3).await_log("Pausing the balancer's moves");
     assert!(disk.free_mib() >= 4, "{} MiB", disk.free_mib());
     cluster.node(1).thaw();
-    eventually("the blocker is named", || ask("balance status").contains("was reverted: it would"));
+    eventually("the blocker is named", || {
+        send("balance status").contains("was reverted: it would")
+    });
 
     fs::remove_file(&filler).unwrap();
-    assert!(ask("decommission 2 --throttle 100M").contains("Node 2 is decommissioned"));
+    assert!(send("decommission 2 --throttle 100M").contains("Node 2 is decommissioned"));
     cluster.nodes.remove(1);
     assert_has(&cluster, "t", 4, 30_000);
 }
@@ -289,8 +291,8 @@ fn the_replicas_of_a_failed_log_directory_are_rebuilt_and_survive_its_return() {
 
         let dir = cluster.node(id).dir.join("b");
         let offline = format!("log directory {} of broker {id} is offline", dir.display());
-        let said = tool(node, "doctor").unwrap_err();
-        assert!(said.contains(&offline), "{said}");
+        let error = tool(node, "doctor").unwrap_err();
+        assert!(error.contains(&offline), "{error}");
     }
     write(&cluster, "t", 4, 400..800);
     let node = cluster.node_mut(3);

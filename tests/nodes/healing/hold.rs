@@ -8,7 +8,7 @@ use rdkafka::{
 };
 
 use super::{assert_fails, assert_has, commit, committed, recovery::recover, tool, write};
-use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT, eventually, read, requests};
 
 const HOLD: &str = "vltava.deletion.hold";
 const SETTINGS: &str = "metadata.log.dir=DIR/meta\nvltava.topic.undelete.ms=3600000\n\
@@ -72,8 +72,8 @@ fn an_old_retention_deletes_nothing_until_the_operator_confirms() {
     let node = cluster.node(1);
     let (code, health) = node.get("/healthz", "*/*").unwrap();
     assert_eq!(code, 200, "{health}");
-    for said in [verified, health, node.log(), tool(node, "doctor").unwrap_err()] {
-        assert!(said.contains("vltava recover confirm"), "{said}");
+    for output in [verified, health, node.log(), tool(node, "doctor").unwrap_err()] {
+        assert!(output.contains("vltava recover confirm"), "{output}");
     }
     assert_fails(tool(node, "recover confirm"), "t: retention.ms=1 deletes up to 100 of 100");
     set(node, "t", "retention.ms", "-1");
@@ -128,7 +128,7 @@ fn the_hold_keeps_what_would_be_compacted_or_purged_until_it_is_lifted() {
     let producer: BaseProducer = cluster.client().create().unwrap();
     for value in ["1", "2", "3"] {
         producer.send(BaseRecord::to("keyed").key("k").payload(value)).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
     }
     await_retention_pass(&cluster, "clock");
     // The controller looks for expired topics once a second.

@@ -15,7 +15,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{Cluster, Node, PATIENCE, read};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT, read};
 
 /// The output of a command; `Err` if it fails.
 pub(crate) fn vltava(line: &str) -> Result<String, String> {
@@ -52,7 +52,7 @@ pub(crate) fn write(
             BaseRecord::<(), _>::to(topic).partition((n % partitions) as i32).payload(&value);
         producer.send(record).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 #[track_caller]
@@ -79,9 +79,10 @@ pub(crate) fn commit(cluster: &Cluster, topic: &str, offset: i64) {
 }
 
 pub(crate) fn committed(cluster: &Cluster, topic: &str) -> Offset {
-    let mut asked = TopicPartitionList::new();
-    asked.add_partition(topic, 0);
-    group(cluster.client()).committed_offsets(asked, PATIENCE).unwrap().elements()[0].offset()
+    let mut requested = TopicPartitionList::new();
+    requested.add_partition(topic, 0);
+    group(cluster.client()).committed_offsets(requested, WAIT_TIMEOUT).unwrap().elements()[0]
+        .offset()
 }
 
 /// The leader and the replicas of each partition, as `node` sees them.

@@ -26,7 +26,7 @@ fn producer_id(node: &Node) -> i64 {
         InitProducerIdRequest { producer_id: -1, producer_epoch: -1, ..Default::default() };
     let mut id = -1;
     eventually("a producer id", || {
-        id = node.ask(&request, 4).producer_id;
+        id = node.call(&request, 4).producer_id;
         id >= 0
     });
     id
@@ -177,7 +177,7 @@ fn bad_input_changes_nothing_and_an_interrupted_run_is_repeated() {
         data.join(".vltava_recovery/__cluster_metadata-0"),
     )
     .unwrap();
-    assert!(cluster.node(1).refusal().contains("was interrupted"));
+    assert!(cluster.node(1).rejection().contains("was interrupted"));
     assert_fails(recover("plan", cluster.node(1), dir), "was interrupted");
     for _ in 0..2 {
         assert_eq!(recover("run", cluster.node(1), dir).unwrap(), first);

@@ -106,15 +106,15 @@ fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
     write(&cluster, "t", 2, 0..100);
     delete(&cluster);
     let removed = [4, 3].map(|id| {
-        let said =
+        let output =
             tool(cluster.node(1), &format!("decommission {id} --lose-deleted-topics")).unwrap();
-        assert!(said.contains("keep its disks"), "{said}");
+        assert!(output.contains("keep its disks"), "{output}");
         cluster.nodes.pop().unwrap()
     });
-    let said = tool(cluster.node(1), "undelete t").unwrap();
+    let output = tool(cluster.node(1), "undelete t").unwrap();
     assert!(
-        said.contains("Restored topic t") && said.contains("2 replica(s) instead of 3"),
-        "{said}"
+        output.contains("Restored topic t") && output.contains("2 replica(s) instead of 3"),
+        "{output}"
     );
     let metadata = cluster.node(1).metadata().unwrap();
     let mut partitions = metadata.topics.iter().flat_map(|t| &t.partitions);
@@ -143,8 +143,8 @@ fn the_last_holder_of_a_deleted_topic_is_unregistered_only_with_a_flag() {
     let node = cluster.node(1);
     assert_fails(tool(node, "cluster unregister --id 3"), needed);
 
-    let said = tool(node, "cluster unregister --id 3 --lose-deleted-topics").unwrap();
-    assert!(said.contains("Broker 3 is no longer registered"), "{said}");
+    let output = tool(node, "cluster unregister --id 3 --lose-deleted-topics").unwrap();
+    assert!(output.contains("Broker 3 is no longer registered"), "{output}");
 }
 
 fn remove_deleted_dirs(node: &Node) {
@@ -161,8 +161,8 @@ fn the_command_says_what_it_has_not_checked_and_fails_without_the_files() {
     cluster.create("t", 1);
     write(&cluster, "t", 1, 0..50);
     delete(&cluster);
-    let said = tool(node, "undelete t").unwrap();
-    assert!(said.contains("not checked: whether") && said.contains("add up to 50"), "{said}");
+    let output = tool(node, "undelete t").unwrap();
+    assert!(output.contains("not checked: whether") && output.contains("add up to 50"), "{output}");
     delete(&cluster);
     remove_deleted_dirs(node);
     assert_fails(tool(node, "undelete t --timeout 2"), "corrupt replica of t-0");
@@ -175,7 +175,7 @@ fn a_topic_that_was_corrupted_while_it_was_deleted_is_not_called_restored() {
     // Several batches, since loading a log verifies the last ones.
     node.make(&requests::create("t", 1, 1));
     for _ in 0..4 {
-        node.ask(&requests::produce("t", &Batch::of(1, 10_000, -1), None), 9);
+        node.call(&requests::produce("t", &Batch::of(1, 10_000, -1), None), 9);
     }
     let path = node.data.join("t-0/00000000000000000000.log");
     let segment = fs::File::options().write(true).open(path).unwrap();

@@ -11,7 +11,7 @@ use super::{
     hold::{back_up_metadata, recover_from_backup},
     tool,
 };
-use crate::harness::{Cluster, PATIENCE, Roles, eventually, read, requests};
+use crate::harness::{Cluster, Roles, WAIT_TIMEOUT, eventually, read, requests};
 
 fn cluster(nodes: usize) -> Cluster {
     let cluster = Cluster::of(nodes, "vltava.topic.undelete.ms=3600000\n");
@@ -26,7 +26,7 @@ fn run(cluster: &Cluster, line: &str) {
 /// A producer whose transaction has written `value` to `topic`.
 fn begin(cluster: &Cluster, id: &str, topic: &str, value: &str) -> BaseProducer {
     let producer: BaseProducer = cluster.client().set("transactional.id", id).create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     write(&producer, topic, value);
     producer
 }
@@ -34,13 +34,13 @@ fn begin(cluster: &Cluster, id: &str, topic: &str, value: &str) -> BaseProducer 
 fn write(producer: &BaseProducer, topic: &str, value: &str) {
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<(), _>::to(topic).partition(0).payload(value)).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 fn end(producer: &BaseProducer, commits: bool) {
     match commits {
-        true => producer.commit_transaction(PATIENCE).unwrap(),
-        false => producer.abort_transaction(PATIENCE).unwrap(),
+        true => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
+        false => producer.abort_transaction(WAIT_TIMEOUT).unwrap(),
     }
 }
 
@@ -119,7 +119,7 @@ fn offsets_that_a_transaction_commits_meanwhile_come_back() {
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset("t", 0, Offset::Offset(7)).unwrap();
     let metadata = group(cluster.client()).group_metadata().unwrap();
-    producer.send_offsets_to_transaction(&offsets, &metadata, PATIENCE).unwrap();
+    producer.send_offsets_to_transaction(&offsets, &metadata, WAIT_TIMEOUT).unwrap();
     cluster.node_mut(1).kill_and_restart();
     eventually("it is deleted", || tool(cluster.node(1), "topics --delete --topic t").is_ok());
     eventually("the offset is gone", || committed(&cluster, "t") == Offset::Invalid);
@@ -167,8 +167,8 @@ fn a_transaction_whose_coordinator_is_down_is_not_called_hanging() {
     let found = super::vltava(&format!("transactions --bootstrap-server {address} {find}"));
     assert_fails(found, "it is unknown whether a transaction hangs");
     run(&cluster, "topics --delete --topic t");
-    let told = tool(cluster.node(1), "undelete t").unwrap_or_else(|told| told);
-    assert!(told.contains("a transaction coordinator is down"), "{told}");
+    let output = tool(cluster.node(1), "undelete t").unwrap_or_else(|output| output);
+    assert!(output.contains("a transaction coordinator is down"), "{output}");
 
     cluster.node_mut(2).restart();
     end(&producer, true);

@@ -60,5 +60,5 @@ fn a_controller_that_hears_no_broker_lets_another_one_lead() {
 
     brokers.iter().for_each(|broker| broker.thaw());
     cluster.await_brokers();
-    assert_eq!(cluster.nodes[deaf].said("was fenced"), [""; 0]);
+    assert_eq!(cluster.nodes[deaf].log_lines("was fenced"), [""; 0]);
 }

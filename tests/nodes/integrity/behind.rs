@@ -22,7 +22,7 @@ use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, requests};
 const PEER_WAIT: Duration = Duration::from_millis(250);
 
 fn write(node: &Node, topic: &str) -> ErrorCode {
-    let response = node.ask(&requests::produce(topic, &Batch::of(1, 10, -1), None), 9);
+    let response = node.call(&requests::produce(topic, &Batch::of(1, 10, -1), None), 9);
     response.responses[0].partition_responses[0].error_code
 }
 
@@ -30,7 +30,7 @@ fn end_offset(node: &Node, topic: &str) -> Result<i64, ErrorCode> {
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-    let found = node.ask(&request, 9).topics.remove(0).partitions.remove(0);
+    let found = node.call(&request, 9).topics.remove(0).partitions.remove(0);
     if found.error_code == ErrorCode::None { Ok(found.offset) } else { Err(found.error_code) }
 }
 
@@ -62,7 +62,7 @@ fn a_leader_with_a_frozen_metadata_log_gives_way_to_its_successor_and_to_nobody_
     let disk = &disks[(active + 1) % 3];
     disk.freeze();
     let change_metadata = |topic: &str| {
-        let created = next.ask(&requests::place(topic, &[&[next.id]]), 7);
+        let created = next.call(&requests::place(topic, &[&[next.id]]), 7);
         assert_eq!(created.topics[0].error_code, ErrorCode::None);
     };
     change_metadata("first");
@@ -92,7 +92,7 @@ fn a_leader_with_a_frozen_metadata_log_gives_way_to_its_successor_and_to_nobody_
     assert_eq!(write(old, "fetched"), rejected);
     let partitions = vec![FetchPartition::default()];
     let topics = vec![FetchTopic { topic: "fetched".to_owned(), partitions, ..Default::default() }];
-    let mut fetched = old.ask(&FetchRequest { topics, ..Default::default() }, 12);
+    let mut fetched = old.call(&FetchRequest { topics, ..Default::default() }, 12);
     let fetched = fetched.responses.remove(0).partitions.remove(0);
     assert_eq!((fetched.error_code, fetched.current_leader.leader_id), (rejected, next.id));
     assert_eq!(leader(old, "missed"), -1, "all that without the metadata");

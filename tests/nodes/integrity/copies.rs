@@ -25,7 +25,7 @@ fn write(node: &Node, batches: usize) {
     let batch = Batch { key: Some("k".into()), ..Batch::of(10, 100, timestamp) };
     for _ in 0..batches {
         eventually("the records are written", || {
-            let response = node.ask(&requests::produce("t", &batch, None), 9);
+            let response = node.call(&requests::produce("t", &batch, None), 9);
             response.responses[0].partition_responses[0].error_code == ErrorCode::None
         });
     }
@@ -87,7 +87,7 @@ fn a_copy_of_a_running_node_serves_in_a_new_place_and_in_the_old_one() {
         let mut node = copied(&format!("data/t-0 {METADATA}/*.log"));
         shell(&node, restore);
         assert_serves(&mut node, 0..100, 100);
-        assert_eq!(node.said(WARNING).len(), 1);
+        assert_eq!(node.log_lines(WARNING).len(), 1);
     }
 }
 
@@ -116,7 +116,7 @@ fn segments_that_were_rolled_or_deleted_during_the_copy_cost_only_their_records(
     shell(&node, &format!("rm {first}.log {third}.*; truncate -s -50 {fifth}.log; {NEW_PLACE}"));
     let kept = (b[1]..b[2]).chain(b[3]..b[5] - 10).chain(b[5]..300);
     assert_serves(&mut node, kept, 300);
-    assert_eq!(node.said(&format!("Skipping offsets {} to {}", b[2], b[3] - 1)).len(), 1);
+    assert_eq!(node.log_lines(&format!("Skipping offsets {} to {}", b[2], b[3] - 1)).len(), 1);
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn a_short_log_in_a_copy_of_a_stopped_node_is_corrupt() {
     eventually("the loss is an error", || fetch(&node, 90) == ErrorCode::CorruptMessage);
     node.stop();
     shell(&node, "mv meta was; cp -a was meta; truncate -s -100 meta/__cluster_metadata-0/*.log");
-    assert!(node.refusal().contains("cannot be recovered"));
+    assert!(node.rejection().contains("cannot be recovered"));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_copy_that_looks_like_a_lost_tail_is_accepted_by_one_command() {
     shell(&node, OVERWRITTEN);
     let dry_run = format!("storage accept-copy --dry-run -c {}", node.config());
     run(&dry_run, 0, &["t-0: gave up offsets 100 to 199", "Nothing was changed"]);
-    assert!(node.refusal().contains("vltava storage accept-copy"));
+    assert!(node.rejection().contains("vltava storage accept-copy"));
     accept(&node, 0, &["The metadata log: gave up offsets", "t-0: gave up offsets 100 to 199"]);
     assert_serves(&mut node, 0..100, 100);
 }
@@ -205,7 +205,7 @@ fn a_voter_and_leader_from_a_copy_gets_what_it_lacks_from_the_others() {
     eventually("the replica is whole", || log_bytes(cluster.node(1)) == bytes);
     await_in_sync(&cluster);
     assert_eq!(offsets(cluster.node(1), 400), Vec::from_iter(0..400));
-    assert!(cluster.node(1).said("Skipping offsets").is_empty());
+    assert!(cluster.node(1).log_lines("Skipping offsets").is_empty());
 }
 
 #[test]
@@ -252,8 +252,8 @@ fn a_copy_without_its_hidden_journal_does_not_start() {
 
     shell(&node, &there(&format!("mkdir copy; cp -a data/* copy; {NEW_PLACE}")));
     run(&format!("scrub {}", node.config()), 1, &["the journal", "is missing"]);
-    let refusal = node.refusal();
-    assert!(refusal.contains("cp -a dir/. target"), "{refusal}");
+    let rejection = node.rejection();
+    assert!(rejection.contains("cp -a dir/. target"), "{rejection}");
 
     shell(&node, &there("cp -a old/. data"));
     assert_serves(&mut node, 0..batches * 10, batches * 10);

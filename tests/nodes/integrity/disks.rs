@@ -38,7 +38,7 @@ use vltava_app::{
 };
 
 use super::repair::{http, tool};
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read, requests};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, read, requests};
 
 const STALLED: &str = "Log directory is stalled: I/O";
 const RECOVERED: &str = "Log directory is no longer stalled";
@@ -133,7 +133,7 @@ pub(super) fn start(roles: &[Roles], settings: &str) -> Option<(Cluster, Vec<Dis
 fn assign(node: &Node, topic: &str, partition: i32, dir: &str) {
     let topics = vec![AlterReplicaLogDirTopic { name: topic.into(), partitions: vec![partition] }];
     let path = node.dir.join(dir).display().to_string();
-    node.ask(&AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path, topics }] }, 2);
+    node.call(&AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path, topics }] }, 2);
 }
 
 /// Creates a topic whose replica on `node` is in `dir`.
@@ -144,7 +144,7 @@ pub(super) fn create(node: &Node, topic: &str, dir: &str, replicas: &[i32]) {
 }
 
 fn count_in(node: &Node, dir: &str, topic: &str) -> usize {
-    let dirs = node.ask(&DescribeLogDirsRequest { topics: None }, 5).results.into_iter();
+    let dirs = node.call(&DescribeLogDirsRequest { topics: None }, 5).results.into_iter();
     let topics = dirs.filter(|d| d.log_dir.ends_with(dir)).flat_map(|d| d.topics);
     topics.filter(|t| t.name == topic).map(|t| t.partitions.len()).sum()
 }
@@ -154,7 +154,7 @@ fn produce(node: &Node, topics: &[&str]) -> Option<Vec<ErrorCode>> {
     let one = |topic: &&str| requests::produce(topic, &Batch::of(1, 10, -1), None);
     let mut request = one(&"");
     request.topic_data = topics.iter().flat_map(|topic| one(topic).topic_data).collect();
-    let topics = node.try_ask(&request, 9)?.responses;
+    let topics = node.try_call(&request, 9)?.responses;
     Some(topics.iter().map(|t| t.partition_responses[0].error_code).collect())
 }
 
@@ -180,7 +180,7 @@ fn commit(node: &Node, group: &str) -> Option<ErrorCode> {
     let topic = OffsetCommitRequestTopic { name: "good".into(), partitions, ..Default::default() };
     let request =
         OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() };
-    Some(node.try_ask(&request, 8)?.topics[0].partitions[0].error_code)
+    Some(node.try_call(&request, 8)?.topics[0].partitions[0].error_code)
 }
 
 /// An idempotent producer that writes 0, 1, 2, ... until it is stopped.
@@ -201,7 +201,7 @@ impl Load {
             while !stopped.load(SeqCst) {
                 let value = count.load(SeqCst).to_string();
                 producer.send(BaseRecord::<(), _>::to(topic).payload(&value)).unwrap();
-                producer.flush(PATIENCE).unwrap();
+                producer.flush(WAIT_TIMEOUT).unwrap();
                 count.fetch_add(1, SeqCst);
             }
         });
@@ -235,7 +235,7 @@ fn a_frozen_directory_leaves_the_rest_of_the_node_working() {
     // Group "c" is in partition 0, group "a" in partition 1.
     assign(node, "__consumer_offsets", 0, "a");
     assign(node, "__consumer_offsets", 1, B);
-    node.ask(&requests::find(0, "a"), 6);
+    node.call(&requests::find(0, "a"), 6);
     let commits = |group| commit(node, group) == Some(ErrorCode::None);
     eventually("the coordinators are loaded", || commits("a") && commits("c"));
     assert!(accepts(node, "bad") && accepts(node, "doomed"));
@@ -253,11 +253,11 @@ fn a_frozen_directory_leaves_the_rest_of_the_node_working() {
             scope.spawn(|| assert!(!commits("a")));
         }
         let topic_names = vec!["doomed".to_owned()];
-        node.ask(&DeleteTopicsRequest { topic_names, timeout_ms: 30_000, topics: vec![] }, 5);
+        node.call(&DeleteTopicsRequest { topic_names, timeout_ms: 30_000, topics: vec![] }, 5);
     });
-    assert!(frozen.elapsed() < PATIENCE / 2, "the requests failed before they timed out");
+    assert!(frozen.elapsed() < WAIT_TIMEOUT / 2, "the requests failed before they timed out");
     node.await_log(STALLED);
-    assert!(node.said(STALLED)[0].contains(B));
+    assert!(node.log_lines(STALLED)[0].contains(B));
     let expected = [ErrorCode::KafkaStorageError, ErrorCode::None];
     assert_eq!(produce(node, &["bad", "good"]).unwrap(), expected);
     assert_eq!(read(node.client(), "good", 1, 1).len(), 1);
@@ -277,7 +277,7 @@ fn a_frozen_directory_leaves_the_rest_of_the_node_working() {
     assert!(!node.dir.join(B).join("doomed-0").exists());
     eventually("the coordinator is back", || commits("a"));
     load.verify(&cluster);
-    assert_eq!(node.said(STALLED).len(), 1);
+    assert_eq!(node.log_lines(STALLED).len(), 1);
 }
 
 #[test]
@@ -373,7 +373,7 @@ fn a_paused_process_has_no_stalled_directory() {
     thread::sleep(Duration::from_secs(3));
     node.thaw();
     load.verify(&cluster);
-    assert!(node.said(STALLED).is_empty());
+    assert!(node.log_lines(STALLED).is_empty());
 }
 
 #[test]
@@ -399,7 +399,7 @@ fn a_scrub_on_a_full_disk_keeps_the_deleted_segment_of_a_sole_replica() {
     create(node, "t", B, &[1]);
     eventually("it takes a write", || produce(node, &["t"]) == Some(vec![ErrorCode::None]));
     for _ in 0..4 {
-        node.ask(&requests::produce("t", &Batch::of(900, 1000, -1), None), 9);
+        node.call(&requests::produce("t", &Batch::of(900, 1000, -1), None), 9);
     }
     let segment = node.dir.join(B).join("t-0/00000000000000000000.log");
     fs::remove_file(&segment).unwrap();
@@ -436,10 +436,10 @@ fn a_filling_disk_purges_deleted_topics_and_is_relieved_by_the_balancer() {
     super::space::allow_early_purges(node);
     for (topic, dir) in [("gone", B), ("elsewhere", "a"), ("live", B)] {
         create(node, topic, dir, &[1]);
-        node.ask(&requests::produce(topic, &Batch::of(100, 1000, -1), None), 9);
+        node.call(&requests::produce(topic, &Batch::of(100, 1000, -1), None), 9);
     }
     // Less would not be worth a purge.
-    node.ask(&requests::produce("gone", &Batch::of(900, 1000, -1), None), 9);
+    node.call(&requests::produce("gone", &Batch::of(900, 1000, -1), None), 9);
     tool(node, "topics --delete --topic gone,elsewhere", 0, &[]);
     tool(node, "undelete", 0, &["gone", "elsewhere"]);
     disks[0].fill();

@@ -13,7 +13,7 @@ use rdkafka::{
 };
 use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, eventually, read, requests};
+use crate::harness::{CLUSTER_ID, Cluster, Node, WAIT_TIMEOUT, eventually, read, requests};
 
 const SETTINGS: &str = "log.dirs=DIR/data\nlog.cleaner.backoff.ms=20\nreplica.fetch.backoff.ms=50\n\
                         replica.fetch.wait.max.ms=50\n";
@@ -39,7 +39,7 @@ fn await_in_sync(cluster: &Cluster, topic: &str) {
 fn append(leader: &Node, topic: &str, batch: &Batch) {
     let timestamp = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
     let request = requests::produce(topic, &Batch { timestamp, ..batch.clone() }, None);
-    let response = leader.ask(&request, 9);
+    let response = leader.call(&request, 9);
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
 }
 
@@ -184,18 +184,18 @@ fn a_replica_that_was_away_serves_no_deleted_key_and_no_aborted_record() {
     };
     append(cluster.node(2), "t", &keyed("deleted", "old value"));
     let producer: BaseProducer = cluster.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::to("t").key("aborted").payload("v")).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 
     cluster.node_mut(4).stop();
-    producer.abort_transaction(PATIENCE).unwrap();
+    producer.abort_transaction(WAIT_TIMEOUT).unwrap();
     // Without the abort marker, this commit would cover the aborted record too.
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<_, str>::to("t").key("deleted")).unwrap();
     producer.send(BaseRecord::to("t").key("kept").payload("v")).unwrap();
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     // Removing a marker takes three passes: its records, its delete horizon, itself.
     for pass in ["pass 1", "pass 2", "pass 3", "pass 4"] {
         append(cluster.node(2), "t", &keyed("filler", pass));

@@ -38,7 +38,7 @@ fn flip(path: &Path, text: &str) {
 fn fill(node: &Node, topic: &str) {
     node.make(&requests::with(requests::place(topic, &[&[node.id]]), &[("retention.ms", "-1")]));
     eventually("the records are written", || {
-        let response = node.ask(&requests::produce(topic, &Batch::of(10, 20, 0), None), 12);
+        let response = node.call(&requests::produce(topic, &Batch::of(10, 20, 0), None), 12);
         response.responses[0].partition_responses[0].error_code == ErrorCode::None
     });
 }
@@ -71,7 +71,7 @@ fn a_combined_node_touches_no_partition_before_it_has_the_leaders_metadata() {
     let faults: [&dyn Fn(&Node); 4] = [
         &|node| flip(&file(node, SEGMENT), "later"),
         &|node| {
-            // As after a restore, no file tells that there was more.
+            // As after a restore, no file shows that there was more.
             fs::remove_file(file(node, SEGMENT)).unwrap();
             fs::write(file(node, "flushed-position"), "").unwrap();
         },
@@ -102,10 +102,13 @@ fn a_sole_controller_names_the_corrupt_file_and_a_fix_that_works() {
 
     let segment = file(&node, SEGMENT);
     flip(&segment, "later");
-    let refusal = node.refusal();
-    assert!(refusal.contains(SEGMENT) && refusal.contains("corrupt batch at byte"), "{refusal}");
+    let rejection = node.rejection();
+    assert!(
+        rejection.contains(SEGMENT) && rejection.contains("corrupt batch at byte"),
+        "{rejection}"
+    );
     assert_intact(&node, &[]);
-    let length = refusal.split("truncate -s ").nth(1).unwrap().split(' ').next().unwrap();
+    let length = rejection.split("truncate -s ").nth(1).unwrap().split(' ').next().unwrap();
     edit(&segment, |bytes| bytes.truncate(length.parse().unwrap()));
     for name in ["flushed-position", "quorum-state"] {
         fs::remove_file(file(&node, name)).unwrap();
@@ -130,7 +133,7 @@ fn the_founder_of_a_dynamic_quorum_does_not_elect_itself_with_a_truncated_log() 
     }
     let node = &mut cluster.nodes[0];
     eventually("all are voters", || {
-        let changes = node.said("The members of the quorum changed");
+        let changes = node.log_lines("The members of the quorum changed");
         changes.last().is_some_and(|l| {
             ["learners:[]", "2:Peer", "3:Peer"].iter().all(|part| l.contains(part))
         })

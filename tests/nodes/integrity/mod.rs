@@ -1,10 +1,10 @@
 //! Bad disks: corruption, lost files, full and stalled directories.
 
 mod behind;
+mod buffering;
 mod copies;
 pub(crate) mod disks;
 mod elections;
-mod holding;
 mod metadata;
 mod repair;
 mod restores;

@@ -28,7 +28,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, Node, PATIENCE, Roles, eventually, read, requests};
+use crate::harness::{Cluster, Node, Roles, WAIT_TIMEOUT, eventually, read, requests};
 
 const HTTP: &str = "vltava.http.listener=127.0.0.1:HTTP\nvltava.http.page=true\n";
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
@@ -58,8 +58,8 @@ pub(super) fn tool(node: &Node, line: &str, code: i32, parts: &[&str]) {
 
 #[track_caller]
 pub(super) fn http(node: &Node, path: &str, status: u16, parts: &[&str]) {
-    let (got, text) = node.get(path, "*/*").unwrap();
-    assert_eq!(got, status, "{text}");
+    let (actual, text) = node.get(path, "*/*").unwrap();
+    assert_eq!(actual, status, "{text}");
     assert_has(&text, parts);
 }
 
@@ -71,7 +71,7 @@ fn fetch_at_level(node: &Node, fetch_offset: i64, isolation_level: i8) -> ErrorC
     let partitions =
         vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: "t".to_owned(), partitions, ..Default::default() }];
-    node.ask(&FetchRequest { topics, isolation_level, ..Default::default() }, 12).responses[0]
+    node.call(&FetchRequest { topics, isolation_level, ..Default::default() }, 12).responses[0]
         .partitions[0]
         .error_code
 }
@@ -85,7 +85,7 @@ pub(super) fn fill(leader: &Node, replicas: &[i32], segment_bytes: &str, batches
     eventually("the topic has a leader", || fetch(leader, 0) == ErrorCode::None);
     let now = UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
     for _ in 0..batches {
-        let response = leader.ask(&requests::produce("t", &Batch::of(10, 100, now), None), 9);
+        let response = leader.call(&requests::produce("t", &Batch::of(10, 100, now), None), 9);
         assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
     }
     id
@@ -226,7 +226,7 @@ fn committed_offsets_survive_corruption_on_every_replica() {
     for n in 0..5 {
         let mut committed = None;
         eventually("the coordinator responds", || {
-            committed = group(n).committed_offsets(position(0), PATIENCE).ok();
+            committed = group(n).committed_offsets(position(0), WAIT_TIMEOUT).ok();
             committed.is_some()
         });
         assert_eq!(committed.unwrap().elements()[0].offset(), Offset::Offset(100 + n));
@@ -290,13 +290,13 @@ fn a_lost_last_marker_is_an_error_and_not_an_endless_wait() {
     let mut node = Node::alone("");
     fill(&node, &[1], "20000", 1);
     let producer: BaseProducer = node.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<(), _>::to("t").payload("v")).unwrap();
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
     // The next incarnation starts only once the coordinator is done with the marker.
     let next: BaseProducer = node.client().set("transactional.id", "x").create().unwrap();
-    next.init_transactions(PATIENCE).unwrap();
+    next.init_transactions(WAIT_TIMEOUT).unwrap();
     node.stop();
     edit(&node, "t-0", 11, |marker| marker.fill(0));
     node.restart();
@@ -385,7 +385,7 @@ fn each_action_needs_its_permission_and_only_the_scrub_tool_sees_the_api() {
             client_software_version: "1".to_owned(),
             ..Default::default()
         };
-        let keys = node.ask(&request, 3).api_keys;
+        let keys = node.call(&request, 3).api_keys;
         assert_eq!(keys.iter().any(|k| k.api_key == ApiKey::VltavaScrub.code()), is_advertised);
     }
     let acl = |(resource_type, name): (i8, &str), operation, permission_type| {
@@ -398,12 +398,12 @@ fn each_action_needs_its_permission_and_only_the_scrub_tool_sees_the_api() {
             operation,
             permission_type,
         };
-        let response = node.ask(&CreateAclsRequest { creations: vec![creation] }, 3);
+        let response = node.call(&CreateAclsRequest { creations: vec![creation] }, 3);
         assert_eq!(response.results[0].error_code, ErrorCode::None);
     };
     let is_denied = |action, topic_id| {
         let ranges = vec![ScrubRange { topic_id, partition: 0, from: 0, to: 10 }];
-        let code = node.ask(&ScrubRequest { action, ranges, ..Default::default() }, 0).error_code;
+        let code = node.call(&ScrubRequest { action, ranges, ..Default::default() }, 0).error_code;
         matches!(code, ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
     };
     let (topic, cluster, deny, allow) = ((2, "t"), (4, "kafka-cluster"), 2, 3);

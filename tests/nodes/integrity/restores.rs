@@ -10,7 +10,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use vltava_app::base::ErrorCode;
 
 use super::repair::{fetch, fill, http, offsets, segment, tool};
-use crate::harness::{Node, PATIENCE, eventually, read, requests};
+use crate::harness::{Node, WAIT_TIMEOUT, eventually, read, requests};
 
 const HTTP: &str = "vltava.http.listener=127.0.0.1:HTTP\n";
 const TWO_DISKS: &str = "log.dirs=DIR/data,DIR/other\n";
@@ -101,14 +101,14 @@ fn aborted_records_stay_hidden_without_summaries_and_transaction_indexes() {
         &[("internal.segment.bytes", "2000")],
     ));
     let producer: BaseProducer = node.client().set("transactional.id", "x").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     for commits in [false, true, false, true, false, true] {
         producer.begin_transaction().unwrap();
         producer.send(BaseRecord::to("t").key("k").payload(&[0; 700])).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
         match commits {
-            true => producer.commit_transaction(PATIENCE).unwrap(),
-            false => producer.abort_transaction(PATIENCE).unwrap(),
+            true => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
+            false => producer.abort_transaction(WAIT_TIMEOUT).unwrap(),
         }
     }
     let committed = |node: &Node| {
@@ -181,7 +181,7 @@ fn a_scrub_without_a_disk_is_incomplete() {
     let mut node = stopped("log.dirs=DIR/data,DIR/other\nmetadata.log.dir=DIR/metadata\n");
     let (from, _) = disks(&node);
     shell(&node, &format!("rm -r {from}; mkdir {from}"));
-    assert!(node.refusal().contains("if a disk is not mounted, mount it"));
+    assert!(node.rejection().contains("if a disk is not mounted, mount it"));
     node.format(crate::harness::CLUSTER_ID, &["--ignore-formatted"]);
     node.restart();
     node.await_log("is a disk not mounted?");

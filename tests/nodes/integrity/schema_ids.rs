@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{repair::tool, restores::shell};
 use crate::{
-    harness::{Cluster, Node, PATIENCE, eventually},
+    harness::{Cluster, Node, WAIT_TIMEOUT, eventually},
     healing,
     tiered::Bucket,
 };
@@ -26,7 +26,7 @@ fn try_register(node: &Node, name: &str) -> Option<i64> {
         body.len()
     );
     let mut stream = TcpStream::connect(("127.0.0.1", node.http)).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.write_all(request.as_bytes()).ok()?;
 
     let mut response = String::new();
@@ -137,8 +137,8 @@ fn assert_backup_reports_loss(lost: &[&str], added: &[&str]) {
     }
     run(&node, "bucket claim");
     run(&node, "backup now");
-    let said = healing::tool(&node, "backup status").unwrap_or_else(|said| said);
-    assert!(said.contains("the log of _schemas-0 has lost records"), "{said}");
+    let output = healing::tool(&node, "backup status").unwrap_or_else(|output| output);
+    assert!(output.contains("the log of _schemas-0 has lost records"), "{output}");
 }
 
 #[test]

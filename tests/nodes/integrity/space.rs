@@ -29,7 +29,7 @@ const MIB: usize = 1 << 20;
 
 pub(super) fn write(node: &Node, topic: &str, batches: usize, bytes: usize) {
     for _ in 0..batches {
-        let response = node.ask(&requests::produce(topic, &Batch::of(1, bytes, -1), None), 9);
+        let response = node.call(&requests::produce(topic, &Batch::of(1, bytes, -1), None), 9);
         assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
     }
 }
@@ -55,7 +55,7 @@ pub(super) fn allow_early_purges(node: &Node) {
 }
 
 fn status(node: &Node) -> ManageResponse {
-    node.ask(&ManageRequest::default(), 0)
+    node.call(&ManageRequest::default(), 0)
 }
 
 /// Waits until the controller has acted on a report in which [`B`] is at least so full.
@@ -126,8 +126,8 @@ fn files_that_wait_and_the_oldest_quarantine_files_go_before_a_deleted_topic() {
         create(cluster.node(1), topic, B, &[1]);
         write(cluster.node(1), topic, 6, MIB / 2);
     }
-    let folder = cluster.node(1).dir.join(B).join("live-0");
-    let quarantined = |at: u32| folder.join(format!("quarantine-{:020}-{at}", 0));
+    let partition_dir = cluster.node(1).dir.join(B).join("live-0");
+    let quarantined = |at: u32| partition_dir.join(format!("quarantine-{:020}-{at}", 0));
     cluster.node_mut(1).stop();
     [1, 2].into_iter().for_each(|at| fs::write(quarantined(at), vec![1; 6 * MIB]).unwrap());
     cluster.node_mut(1).restart();
@@ -180,7 +180,7 @@ fn reassigned_while_down() -> Cluster {
     let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![2]) }];
     let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
     let node = cluster.node(2);
-    node.ask(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 0);
+    node.call(&AlterPartitionReassignmentsRequest { topics, ..Default::default() }, 0);
     eventually("it has moved", || crate::healing::placement(node, "t") == [(2, vec![2])]);
     cluster
 }

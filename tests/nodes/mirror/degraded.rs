@@ -21,7 +21,7 @@ use super::{
     done, places, producer, refused, run, send, start_mirror,
 };
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, requests},
+    harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, requests},
     integrity::disks::Disk,
 };
 
@@ -63,7 +63,7 @@ fn write(node: &Node, count: usize, acks: i16) {
     let batch = Batch::of(count, 10, i64::try_from(now_ms).unwrap());
     let request = ProduceRequest { acks, ..requests::produce("t", &batch, None) };
     eventually("the records are acknowledged", || {
-        node.ask(&request, 12).responses[0].partition_responses[0].error_code == ErrorCode::None
+        node.call(&request, 12).responses[0].partition_responses[0].error_code == ErrorCode::None
     });
 }
 
@@ -78,9 +78,9 @@ fn records_above_the_high_watermark_of_the_source_are_a_difference() {
     write(clusters.node(1), 100, 1);
 
     let copy = clusters.node(3);
-    let told = refused(copy, "promote --quiet 1 --compare-records");
-    assert_line(&told, "differs: ", "t-0 has 100 records above its high watermark at the source");
-    assert_line(&told, "differs: ", "at the source are below min.insync.replicas");
+    let output = refused(copy, "promote --quiet 1 --compare-records");
+    assert_line(&output, "differs: ", "t-0 has 100 records above its high watermark at the source");
+    assert_line(&output, "differs: ", "at the source are below min.insync.replicas");
     eventually("status doubts BEHIND", || {
         done(copy, "mirror status").contains("unseen: partitions at the source are below")
     });
@@ -122,15 +122,15 @@ fn a_topic_that_waits_for_a_broker_of_the_source_is_named() {
     start_mirror(clusters.node(1), copy, "t");
     let gap = "topics u have no replica on a broker that responds";
     eventually("status names it", || done(copy, "mirror status").contains(gap));
-    let told = done(copy, "mirror status");
-    assert_line(&told, "not copied yet: ", gap);
-    assert_line(&told, "Warning: the result is incomplete: ", gap);
+    let output = done(copy, "mirror status");
+    assert_line(&output, "not copied yet: ", gap);
+    assert_line(&output, "Warning: the result is incomplete: ", gap);
     assert_line(&run(copy, "doctor").0, "the mirror of ", gap);
 
     clusters.node_mut(2).restart();
     eventually("it is copied", || {
-        let told = done(clusters.node(3), "mirror status");
-        !told.contains(gap) && told.lines().any(|l| l.split_whitespace().eq(["u", "1", "0"]))
+        let output = done(clusters.node(3), "mirror status");
+        !output.contains(gap) && output.lines().any(|l| l.split_whitespace().eq(["u", "1", "0"]))
     });
 }
 
@@ -148,8 +148,8 @@ fn a_coordinator_without_a_leader_is_a_difference() {
     start_mirror(clusters.node(1), copy, "t");
     let gap = "groups and their offsets at the source are not all visible";
     assert_line(&refused(copy, "promote --quiet 1"), "differs: ", gap);
-    let told = done(copy, "mirror failover");
-    assert_line(&told, "unseen: ", gap);
+    let output = done(copy, "mirror failover");
+    assert_line(&output, "unseen: ", gap);
 }
 
 #[test]
@@ -162,14 +162,14 @@ fn offsets_in_an_open_transaction_are_a_difference() {
     group.commit(&at("t", 0, 3), CommitMode::Sync).unwrap();
 
     let txn: BaseProducer = source.client().set("transactional.id", "x").create().unwrap();
-    txn.init_transactions(PATIENCE).unwrap();
+    txn.init_transactions(WAIT_TIMEOUT).unwrap();
     txn.begin_transaction().unwrap();
     let member = group.group_metadata().unwrap();
-    txn.send_offsets_to_transaction(&at("t", 0, 7), &member, PATIENCE).unwrap();
+    txn.send_offsets_to_transaction(&at("t", 0, 7), &member, WAIT_TIMEOUT).unwrap();
 
     start_mirror(source, clusters.node(2), "t");
-    let told = refused(clusters.node(2), "promote --quiet 1");
-    assert_line(&told, "differs: ", "group g has an offset for t-0 in an open transaction");
+    let output = refused(clusters.node(2), "promote --quiet 1");
+    assert_line(&output, "differs: ", "group g has an offset for t-0 in an open transaction");
 }
 
 /// Forwards connections until it is cut.
@@ -254,9 +254,9 @@ fn a_copy_gets_the_replicas_of_its_source_whenever_its_brokers_start() {
         &format!("reassign-partitions --execute --reassignment-json-file {}", plan.display()),
     );
     eventually("the source has grown", || has_two(source, "grown"));
-    let told = refused(copy, "promote --quiet 1");
-    assert_line(&told, "differs: ", "topic grown has 1 replicas here and 2 at the source");
-    assert_line(&told, "differs: ", "t-0 is synced here: broker 2 cannot confirm its copy");
+    let output = refused(copy, "promote --quiet 1");
+    assert_line(&output, "differs: ", "topic grown has 1 replicas here and 2 at the source");
+    assert_line(&output, "differs: ", "t-0 is synced here: broker 2 cannot confirm its copy");
 
     clusters.node_mut(2).restart();
     let copy = clusters.node(1);
@@ -264,9 +264,9 @@ fn a_copy_gets_the_replicas_of_its_source_whenever_its_brokers_start() {
 
     // With a replica that cannot be synced, a failover switches without Done.
     clusters.node_mut(2).stop();
-    let told = done(clusters.node(1), "mirror failover");
-    assert_line(&told, "differs: ", "broker 2 cannot confirm its copy");
-    assert!(!told.contains("Done"), "{told}");
+    let output = done(clusters.node(1), "mirror failover");
+    assert_line(&output, "differs: ", "broker 2 cannot confirm its copy");
+    assert!(!output.contains("Done"), "{output}");
 }
 
 /// Switches by `command`, and cuts the copy's power right after Done.

@@ -29,7 +29,8 @@ use vltava_app::{
 };
 
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Roles, authority::Authority, eventually, read, requests,
+    CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, authority::Authority, eventually, read,
+    requests,
 };
 
 /// The id of the cluster that is a copy; the source has the usual one.
@@ -67,7 +68,7 @@ fn clusters(sources: usize, copies: usize, more: &str) -> Cluster {
     all
 }
 
-/// Standard output and error of a command that is asked at `node`, and whether it did what it was told.
+/// Standard output and error of a command run against `node`, and whether it succeeded.
 fn run(node: &Node, args: &str) -> (String, bool) {
     let built = || env!("CARGO_BIN_EXE_vltava").into();
     let mut command = Command::new(std::env::var_os("TESTED_BINARY").unwrap_or_else(built));
@@ -93,8 +94,8 @@ fn refused(node: &Node, args: &str) -> String {
 
 /// Whether all records of a topic with three partitions are there, as the mirror sees it.
 fn is_whole(copy: &Node, topic: &str) -> bool {
-    let told = done(copy, "mirror status");
-    told.lines().any(|l| l.split_whitespace().eq([topic, "3", "0"]))
+    let output = done(copy, "mirror status");
+    output.lines().any(|l| l.split_whitespace().eq([topic, "3", "0"]))
 }
 
 fn producer(node: &Node) -> BaseProducer {
@@ -108,7 +109,7 @@ fn send(producer: &BaseProducer, topic: &str, n: i32) {
         let record = BaseRecord::<str, str>::to(topic).partition(i % 3).payload(&value);
         producer.send(record).map_err(|(e, _)| e).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// Where records are, and what they say.
@@ -135,15 +136,15 @@ fn at(topic: &str, partition: i32, offset: i64) -> TopicPartitionList {
 }
 
 fn committed(node: &Node, group: &str, topic: &str, partition: i32) -> Offset {
-    let asked = at(topic, partition, 0);
-    let known = consumer(node, group).committed_offsets(asked, PATIENCE).unwrap();
+    let requested = at(topic, partition, 0);
+    let known = consumer(node, group).committed_offsets(requested, WAIT_TIMEOUT).unwrap();
     known.elements()[0].offset()
 }
 
-/// What a producer is told that writes to partition 0.
-fn refusal(node: &Node, topic: &str) -> ErrorCode {
-    let answer = node.ask(&requests::produce(topic, &Batch::default(), None), 9);
-    answer.responses[0].partition_responses[0].error_code
+/// The error that a producer gets from partition 0.
+fn rejection(node: &Node, topic: &str) -> ErrorCode {
+    let response = node.call(&requests::produce(topic, &Batch::default(), None), 9);
+    response.responses[0].partition_responses[0].error_code
 }
 
 fn topic_id(node: &Node, topic: &str) -> Option<Uuid> {
@@ -162,8 +163,8 @@ fn await_same_ends(source: &Node, copy: &Node) {
 }
 
 #[track_caller]
-fn assert_line(told: &str, prefix: &str, part: &str) {
-    assert!(told.lines().any(|line| line.starts_with(prefix) && line.contains(part)), "{told}");
+fn assert_line(output: &str, prefix: &str, part: &str) {
+    assert!(output.lines().any(|line| line.starts_with(prefix) && line.contains(part)), "{output}");
 }
 
 /// Adds `settings` to the file of a stopped node.
@@ -183,14 +184,14 @@ fn a_cluster_is_copied_and_promoted() {
     let group = consumer(source, "billing");
     group.commit(&at("orders", 1, 42), CommitMode::Sync).unwrap();
 
-    let told = refused(copy, &format!("create --source {}", copy.address()));
-    assert!(told.contains("is this cluster itself"), "{told}");
-    let told = refused(copy, "create --source 127.0.0.1:1");
-    assert!(told.contains("127.0.0.1:1") && told.contains("--source-config"), "{told}");
+    let output = refused(copy, &format!("create --source {}", copy.address()));
+    assert!(output.contains("is this cluster itself"), "{output}");
+    let output = refused(copy, "create --source 127.0.0.1:1");
+    assert!(output.contains("127.0.0.1:1") && output.contains("--source-config"), "{output}");
     copy.create("orders", 1);
     let create = format!("create --source {}", source.address());
-    let told = refused(copy, &create);
-    assert!(told.contains("orders") && told.contains("with different data"), "{told}");
+    let output = refused(copy, &create);
+    assert!(output.contains("orders") && output.contains("with different data"), "{output}");
     done(copy, "topics --delete --topic orders");
     assert!(refused(copy, "status").contains("is not a mirror"));
     done(copy, &format!("mirror {create}"));
@@ -200,7 +201,7 @@ fn a_cluster_is_copied_and_promoted() {
     eventually("the topic is copied", || topic_id(copy, "orders").is_some());
     assert_eq!(places(copy.client(), "orders", 300), first);
     assert_eq!(topic_id(copy, "orders"), topic_id(source, "orders"));
-    let codes: Vec<_> = clusters.nodes[1..].iter().map(|n| refusal(n, "orders")).collect();
+    let codes: Vec<_> = clusters.nodes[1..].iter().map(|n| rejection(n, "orders")).collect();
     assert!(codes.contains(&ErrorCode::PolicyViolation), "{codes:?}");
     eventually("offsets of groups are copied", || {
         committed(copy, "billing", "orders", 1) == Offset::Offset(42)
@@ -224,17 +225,17 @@ fn a_cluster_is_copied_and_promoted() {
 
     // It waits for producers that still write.
     let stop = AtomicBool::new(false);
-    let told = thread::scope(|scope| {
+    let output = thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Relaxed) {
                 send(&client, "orders", 3);
             }
         });
-        let told = refused(copy, "promote --timeout 3");
+        let output = refused(copy, "promote --timeout 3");
         stop.store(true, Relaxed);
-        told
+        output
     });
-    assert!(told.contains("producers still write to orders-"), "{told}");
+    assert!(output.contains("producers still write to orders-"), "{output}");
     group.commit(&at("orders", 1, 50), CommitMode::Sync).unwrap();
     done(copy, "mirror promote --quiet 1");
     assert_eq!(committed(copy, "billing", "orders", 1), Offset::Offset(50));
@@ -270,13 +271,13 @@ fn a_copy_takes_over_when_its_source_is_gone() {
     send(&producer(source), "t", 30);
     let transactional: BaseProducer =
         source.client().set("transactional.id", "x").create().unwrap();
-    transactional.init_transactions(PATIENCE).unwrap();
+    transactional.init_transactions(WAIT_TIMEOUT).unwrap();
     transactional.begin_transaction().unwrap();
     send(&transactional, "t", 3);
     done(copy, &format!("mirror create --source {}", source.address()));
     eventually("all is copied", || is_whole(copy, "t"));
-    let told = refused(copy, "promote --timeout 1");
-    assert!(told.contains("a transaction is open in t-"), "{told}");
+    let output = refused(copy, "promote --timeout 1");
+    assert!(output.contains("a transaction is open in t-"), "{output}");
 
     clusters.nodes[0].kill();
     let copy = &clusters.nodes[1];
@@ -335,8 +336,8 @@ fn a_source_is_read_by_a_login_under_tls_and_its_rules_are_copied() {
     done(source, &format!("configs --alter {bob} --add-config producer_byte_rate=1000000"));
 
     let create = format!("create --source localhost:{}", source.http);
-    let told = refused(copy, &create);
-    assert!(told.contains("--source-config"), "{told}");
+    let output = refused(copy, &create);
+    assert!(output.contains("--source-config"), "{output}");
     let truststore = file("ca.pem");
     let file = file("source.properties");
     let login = |password: &str| {
@@ -348,8 +349,8 @@ fn a_source_is_read_by_a_login_under_tls_and_its_rules_are_copied() {
         fs::write(&file, text).unwrap();
         format!("{create} --source-config {}", file.display())
     };
-    let told = refused(copy, &login("wrong"));
-    assert!(told.contains("Authentication failed"), "{told}");
+    let output = refused(copy, &login("wrong"));
+    assert!(output.contains("Authentication failed"), "{output}");
     done(copy, &format!("mirror {}", login("wonderland")));
     fs::remove_file(&file).unwrap();
     eventually("the topic is copied", || is_whole(copy, "t"));
@@ -376,7 +377,7 @@ fn a_source_is_read_by_a_login_under_tls_and_its_rules_are_copied() {
     let record = BaseRecord::<str, str>::to("t").partition(3).payload("new");
     let client = producer(source);
     client.send(record).map_err(|(e, _)| e).unwrap();
-    client.flush(PATIENCE).unwrap();
+    client.flush(WAIT_TIMEOUT).unwrap();
     eventually("new partitions are copied", || bounds("latest").ends_with("t:3:1\n"));
 
     assert!(done(copy, "mirror delete").contains("1 topics would be deleted here: t"));
@@ -417,7 +418,7 @@ fn promote_compares_the_clusters_and_reports_late_records() {
         member.assignment().unwrap().count() > 0
     });
     consumer(source, "g").commit(&at("t", 0, 7), CommitMode::Sync).unwrap();
-    let told = refused(copy, "promote --quiet 1");
+    let output = refused(copy, "promote --quiet 1");
     for difference in [
         "topic both is not mirrored",
         "only here: quota",
@@ -425,14 +426,14 @@ fn promote_compares_the_clusters_and_reports_late_records() {
         "7 at the source",
     ] {
         assert!(
-            told.lines().any(|l| l.starts_with("differs: ") && l.contains(difference)),
-            "{told}"
+            output.lines().any(|l| l.starts_with("differs: ") && l.contains(difference)),
+            "{output}"
         );
     }
     assert!(done(copy, "mirror status").contains("copying"));
     drop(member);
-    let told = done(copy, "mirror promote --quiet 1 --accept-differences");
-    assert!(told.contains("differs: topic both") && !told.contains("group g"), "{told}");
+    let output = done(copy, "mirror promote --quiet 1 --accept-differences");
+    assert!(output.contains("differs: topic both") && !output.contains("group g"), "{output}");
 
     send(&producer(copy), "t", 9);
     send(&client, "t", 2);
@@ -451,36 +452,36 @@ fn a_slow_producer_is_noticed_and_can_be_fenced() {
     source.create("t", 3);
     let (client, stop) = (producer(source), AtomicBool::new(false));
     done(copy, &format!("mirror create --source {}", source.address()));
-    let told = thread::scope(|scope| {
+    let output = thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Relaxed) {
                 send(&client, "t", 1);
                 thread::sleep(std::time::Duration::from_secs(4));
             }
         });
-        let told = run(copy, "mirror promote --timeout 14");
+        let output = run(copy, "mirror promote --timeout 14");
         stop.store(true, Relaxed);
-        told
+        output
     });
-    assert!(!told.1 && told.0.contains("not promoted"), "{told:?}");
+    assert!(!output.1 && output.0.contains("not promoted"), "{output:?}");
 
     source.create("both", 1);
     copy.create("both", 1);
     refused(copy, "promote --fence");
-    eventually("a failed promotion lifts the fence", || refusal(source, "t") == ErrorCode::None);
+    eventually("a failed promotion lifts the fence", || rejection(source, "t") == ErrorCode::None);
     done(copy, "mirror promote --fence --accept-differences");
-    assert_eq!(refusal(source, "t"), ErrorCode::MessageTooLarge);
-    assert_eq!(refusal(copy, "t"), ErrorCode::None);
+    assert_eq!(rejection(source, "t"), ErrorCode::MessageTooLarge);
+    assert_eq!(rejection(copy, "t"), ErrorCode::None);
 }
 
 /// Commits a transaction over the three partitions of `t`, of which only `marked` get their marker.
 fn commit_in_part(source: &Node, marked: &[i32]) -> BaseProducer {
     let client: BaseProducer = source.client().set("transactional.id", "x").create().unwrap();
-    client.init_transactions(PATIENCE).unwrap();
+    client.init_transactions(WAIT_TIMEOUT).unwrap();
     client.begin_transaction().unwrap();
     send(&client, "t", 3);
     let topics = vec![DescribeProducersTopic { name: "t".to_owned(), partition_indexes: vec![0] }];
-    let described = source.ask(&DescribeProducersRequest { topics }, 0);
+    let described = source.call(&DescribeProducersRequest { topics }, 0);
     let open = &described.topics[0].partitions[0].active_producers[0];
     let marker = WritableTxnMarker {
         producer_id: open.producer_id,
@@ -492,7 +493,7 @@ fn commit_in_part(source: &Node, marked: &[i32]) -> BaseProducer {
         }],
         ..Default::default()
     };
-    source.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    source.call(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
     client
 }
 
@@ -518,9 +519,9 @@ fn failover_keeps_a_committed_transaction_whole_also_without_a_leader() {
 
     clusters.nodes[0].kill();
     clusters.nodes[3].stop();
-    let told = done(&clusters.nodes[1], "mirror failover");
-    assert!(told.contains(&format!("is committed, as in t-{marked}")), "{told}");
-    assert!(told.contains(&format!("unproven: no leader for t-{leaderless}")), "{told}");
+    let output = done(&clusters.nodes[1], "mirror failover");
+    assert!(output.contains(&format!("is committed, as in t-{marked}")), "{output}");
+    assert!(output.contains(&format!("unproven: no leader for t-{leaderless}")), "{output}");
     clusters.nodes[3].restart();
     let mut committed = clusters.nodes[1].client();
     committed.set("isolation.level", "read_committed");
@@ -537,13 +538,13 @@ fn promote_notices_an_open_target_and_an_empty_selection() {
     let (source, copy) = (&clusters.nodes[0], &clusters.nodes[1]);
     source.create("orders", 1);
     done(copy, &format!("mirror create --topics order* --source {}", source.address()));
-    let told = refused(copy, "promote --quiet 1");
+    let output = refused(copy, "promote --quiet 1");
     for difference in [
         "no topic is mirrored",
         "allow.everyone.if.no.acl.found is true here",
         "offsets.retention.minutes is 1 here",
     ] {
-        assert!(told.contains(&format!("differs: {difference}")), "{told}");
+        assert!(output.contains(&format!("differs: {difference}")), "{output}");
     }
 }
 
@@ -567,6 +568,6 @@ fn a_promotion_ends_with_its_command() {
             .unwrap();
         assert!(!command.wait().unwrap().success());
         eventually("the mirror continues", || !is_promoting());
-        eventually("no fence is left", || refusal(source, "t") == ErrorCode::None);
+        eventually("no fence is left", || rejection(source, "t") == ErrorCode::None);
     }
 }

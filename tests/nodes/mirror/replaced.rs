@@ -12,7 +12,7 @@ use super::{
     start_mirror, topic_id,
 };
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, eventually, read, requests},
+    harness::{CLUSTER_ID, Cluster, Node, WAIT_TIMEOUT, eventually, read, requests},
     healing::hold::{back_up_metadata, recover_from_backup},
 };
 
@@ -89,8 +89,8 @@ fn another_cluster_at_the_address_stops_the_mirror() {
     eventually("status says so", || done(copy, "mirror status").contains(&cause));
     let status = done(copy, "mirror status");
     assert!(status.contains(": stopped") && !status.contains("delete it"), "{status}");
-    let told = refused(copy, "promote --quiet 1 --accept-differences --fence");
-    assert!(told.contains(&cause), "{told}");
+    let output = refused(copy, "promote --quiet 1 --accept-differences --fence");
+    assert!(output.contains(&cause), "{output}");
     assert!(!done(other, "configs --describe --topic t").contains("max.message.bytes=78"));
 
     assert_line(&done(copy, "mirror failover"), "stopped: ", &cause);
@@ -180,13 +180,13 @@ fn policies_and_the_undelete_time_are_carried_over() {
     set_for_cluster(copy, PROTECTED, Some("own"));
     start_mirror(source, copy, "t");
 
-    let told = refused(copy, "promote --quiet 1");
-    assert_line(&told, "differs: ", "protected is own here and t at the source");
+    let output = refused(copy, "promote --quiet 1");
+    assert_line(&output, "differs: ", "protected is own here and t at the source");
     set_for_cluster(copy, PROTECTED, None);
     assert!(done(copy, "mirror promote --quiet 1").contains("Done"));
 
-    let (told, is_deleted) = run(copy, "topics --delete --topic t");
-    assert!(!is_deleted && told.contains(PROTECTED), "{told}");
+    let (output, is_deleted) = run(copy, "topics --delete --topic t");
+    assert!(!is_deleted && output.contains(PROTECTED), "{output}");
     done(copy, "topics --delete --topic other");
     assert!(cluster_configs(copy).contains("vltava.topic.undelete.ms=3600000"));
 }
@@ -198,12 +198,12 @@ fn register(node: &Node, subject: &str) -> String {
     fs::write(&file, format!(r#"{{"type":"record","name":"R","fields":{fields}}}"#)).unwrap();
     let url = format!("http://127.0.0.1:{}", node.http);
     let line = format!("schemas --url {url} register {subject} {}", file.display());
-    let mut told = None;
+    let mut output = None;
     eventually("it is registered", || {
-        told = crate::healing::vltava(&line).ok();
-        told.is_some()
+        output = crate::healing::vltava(&line).ok();
+        output.is_some()
     });
-    told.unwrap()
+    output.unwrap()
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn send_binary(node: &Node) {
             BaseRecord::<[u8], [u8]>::to("orders").partition(0).key(binary).headers(headers);
         producer.send(BaseRecord { payload, ..record }).map_err(|(e, _)| e).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// All but the offsets of the three records of `orders-0` from `offset` on.
@@ -302,8 +302,8 @@ fn the_way_back_of_the_manual_saves_the_records_that_were_never_mirrored() {
 
     eventually("they are named", || follow(status).contains("orders-0 from offset 10"));
     follow(save);
-    let told = follow(replay);
-    assert!(told.contains("Wrote 3 records"), "{told}");
+    let message = follow(replay);
+    assert!(message.contains("Wrote 3 records"), "{message}");
     assert_eq!(contents(new, 12), contents(old, 10));
 
     assert!(follow(end_watch).contains("no longer watched"));

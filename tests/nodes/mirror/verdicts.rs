@@ -11,7 +11,7 @@ use super::{
     assert_line, await_same_ends, clusters, done, producer, refused, run, send, start_mirror,
     topic_id,
 };
-use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT, eventually, read, requests};
 use crate::healing::hold::{back_up_metadata, recover_from_backup};
 
 #[test]
@@ -29,12 +29,12 @@ fn inherited_configs_come_from_the_brokers_that_hold_the_topic() {
         source.make(&requests::place(topic, &[replicas]));
     }
     start_mirror(source, copy, "both");
-    let told = refused(copy, "promote --quiet 1");
-    let differences: Vec<_> = told.lines().filter(|line| line.starts_with("differs:")).collect();
+    let output = refused(copy, "promote --quiet 1");
+    let differences: Vec<_> = output.lines().filter(|line| line.starts_with("differs:")).collect();
     let expected = "differs: topic both: retention.ms is -1 here and -1 (broker 1) or 86400000 \
         (broker 2) at the source";
     assert_eq!(differences, [expected]);
-    assert_line(&told, "note: ", "replication factor is 1 here and 2 at the source (both)");
+    assert_line(&output, "note: ", "replication factor is 1 here and 2 at the source (both)");
     for (topic, ms) in [("one", "-1"), ("two", "86400000"), ("both", "-1")] {
         let shown = done(copy, &format!("configs --describe --topic {topic}"));
         assert!(shown.contains(&format!(" retention.ms={ms} ")), "{shown}");
@@ -44,7 +44,7 @@ fn inherited_configs_come_from_the_brokers_that_hold_the_topic() {
 fn put(producer: &BaseProducer, key: &str, value: Option<&str>) {
     let record = BaseRecord { payload: value, ..BaseRecord::<str, str>::to("t").key(key) };
     producer.send(record).map_err(|(e, _)| e).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
 }
 
 /// The keys that a `read_committed` consumer gets, but for those of the filler.
@@ -70,7 +70,7 @@ fn copy_that_missed_a_compaction() -> Cluster {
     let plain: BaseProducer = source.client().create().unwrap();
     let txn: BaseProducer = source.client().set("transactional.id", "x").create().unwrap();
     put(&plain, "erased", Some("v"));
-    txn.init_transactions(PATIENCE).unwrap();
+    txn.init_transactions(WAIT_TIMEOUT).unwrap();
     txn.begin_transaction().unwrap();
     put(&txn, "aborted", Some("v"));
     start_mirror(source, copy, "t");
@@ -79,10 +79,10 @@ fn copy_that_missed_a_compaction() -> Cluster {
     read(uncommitted, "t", 1, 2);
 
     clusters.node_mut(2).stop();
-    txn.abort_transaction(PATIENCE).unwrap();
+    txn.abort_transaction(WAIT_TIMEOUT).unwrap();
     txn.begin_transaction().unwrap();
     put(&txn, "committed", Some("v"));
-    txn.commit_transaction(PATIENCE).unwrap();
+    txn.commit_transaction(WAIT_TIMEOUT).unwrap();
     // Markers are kept for one pass longer than tombstones, so this one goes after them.
     for key in ["erased", "later"] {
         put(&plain, key, None);
@@ -104,8 +104,8 @@ fn a_copy_that_missed_a_compaction_is_not_promoted_until_it_is_copied_again() {
     assert_line(&refused(copy, "promote --quiet 1"), "differs: ", "t-0 has other records");
     let status = done(copy, "mirror status");
     assert!(status.lines().any(|line| line.split_whitespace().eq(["t", "1", "-"])), "{status}");
-    for told in [status, run(copy, "doctor").0] {
-        assert!(told.contains("topic t may keep deleted keys"), "{told}");
+    for output in [status, run(copy, "doctor").0] {
+        assert!(output.contains("topic t may keep deleted keys"), "{output}");
     }
     eventually("the metric shows it", || {
         let (_, page) = copy.get("/metrics", "*/*").unwrap();
@@ -127,9 +127,9 @@ fn a_copy_that_missed_a_compaction_is_not_promoted_until_it_is_copied_again() {
 fn failover_names_a_copy_that_missed_a_compaction() {
     let mut clusters = copy_that_missed_a_compaction();
     clusters.node_mut(1).kill();
-    let told = done(clusters.node(2), "mirror failover");
-    assert_line(&told, "differs: ", "topic t may keep deleted keys and aborted records");
-    assert!(!told.contains("Done"), "{told}");
+    let output = done(clusters.node(2), "mirror failover");
+    assert_line(&output, "differs: ", "topic t may keep deleted keys and aborted records");
+    assert!(!output.contains("Done"), "{output}");
 }
 
 #[test]
@@ -159,17 +159,17 @@ fn what_the_source_filters_is_reported() {
     let options = format!("--source localhost:{} --source-config {}", source.http, file.display());
     done(copy, &format!("mirror create {options}"));
     eventually("the topic is created", || topic_id(copy, "t").is_some());
-    let told = refused(copy, "promote --quiet 1");
-    assert_line(&told, "differs: ", "topic secret is not mirrored");
-    assert_line(&told, "not compared: ", "delegation tokens");
+    let output = refused(copy, "promote --quiet 1");
+    assert_line(&output, "differs: ", "topic secret is not mirrored");
+    assert_line(&output, "not compared: ", "delegation tokens");
 
-    // A failover cannot ask the source, so the mirror must have found it out before.
+    // A failover cannot query the source, so the mirror must have found it out before.
     let hidden = "not copied: topics secret";
     eventually("status names it", || done(copy, "mirror status").contains(hidden));
     assert!(run(copy, "doctor").0.contains(hidden));
-    let (told, _) = run(copy, "mirror failover");
-    assert_line(&told, "differs: ", hidden);
-    assert!(!told.contains("Done"), "{told}");
+    let (output, _) = run(copy, "mirror failover");
+    assert_line(&output, "differs: ", hidden);
+    assert!(!output.contains("Done"), "{output}");
 }
 
 #[test]
@@ -181,9 +181,9 @@ fn the_hold_and_the_deleted_topics_of_the_source_are_reported() {
     let hold = source.alter((requests::BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
     assert_eq!(hold.error_message, None);
     start_mirror(source, copy, "t");
-    let told = refused(copy, "promote --quiet 1");
-    assert_line(&told, "differs: ", "vltava.deletion.hold is true at the source");
-    assert_line(&told, "note: ", "only at the source: gone");
+    let output = refused(copy, "promote --quiet 1");
+    assert_line(&output, "differs: ", "vltava.deletion.hold is true at the source");
+    assert_line(&output, "note: ", "only at the source: gone");
 }
 
 #[test]
@@ -206,8 +206,8 @@ fn a_failover_says_that_it_has_not_compared_the_records() {
     let clusters = clusters(1, 1, "");
     clusters.node(1).make(&requests::create("t", 1, 1));
     start_mirror(clusters.node(1), clusters.node(2), "t");
-    let told = done(clusters.node(2), "mirror failover");
-    assert!(told.contains("Records were not compared"), "{told}");
+    let output = done(clusters.node(2), "mirror failover");
+    assert!(output.contains("Records were not compared"), "{output}");
 }
 
 #[test]
@@ -220,8 +220,8 @@ fn status_and_failover_name_a_topic_that_is_not_mirrored() {
     source.make(&requests::create("taken", 1, 1));
     let note = "topic taken is not mirrored";
     eventually("status names it", || done(copy, "mirror status").contains(note));
-    let told = done(copy, "mirror failover");
-    assert!(told.contains("whole topics are missing") && told.contains(note), "{told}");
+    let output = done(copy, "mirror failover");
+    assert!(output.contains("whole topics are missing") && output.contains(note), "{output}");
 }
 
 #[test]

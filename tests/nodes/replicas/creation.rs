@@ -15,7 +15,7 @@ fn auto_create(node: &Node, name: &str) -> (usize, usize) {
         allow_auto_topic_creation: true,
         ..Default::default()
     };
-    eventually("the topic exists", || !node.ask(&request, 12).topics[0].partitions.is_empty());
+    eventually("the topic exists", || !node.call(&request, 12).topics[0].partitions.is_empty());
     let partitions = placement(node, name);
     (partitions.len(), partitions[0].1.len())
 }

@@ -1,4 +1,4 @@
-//! DeleteRecords is answered when the records are gone on every live replica.
+//! DeleteRecords completes when the records are gone on every live replica.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ fn delete(node: &Node, offset: i64, timeout_ms: i32) -> (ErrorCode, i64) {
         topics: vec![DeleteRecordsTopic { name: "t".to_owned(), partitions }],
         timeout_ms,
     };
-    let done = node.ask(&request, 2).topics.remove(0).partitions.remove(0);
+    let done = node.call(&request, 2).topics.remove(0).partitions.remove(0);
     (done.error_code, done.low_watermark)
 }
 
@@ -30,7 +30,7 @@ fn log_start(node: &Node) -> i64 {
         topics: vec![ListOffsetsTopic { name: "t".to_owned(), partitions: vec![partition] }],
         ..ListOffsetsRequest::default()
     };
-    node.ask(&request, 7).topics[0].partitions[0].offset
+    node.call(&request, 7).topics[0].partitions[0].offset
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn deleted_records_are_gone_everywhere_when_the_answer_comes() {
     assert_eq!(delete(leader, 40, 30_000), (ErrorCode::None, 40), "again");
     assert_eq!(delete(leader, 101, 30_000), (ErrorCode::OffsetOutOfRange, -1));
 
-    // A follower that does not answer is waited for: not longer than the client wishes.
+    // An unresponsive follower is waited for, up to the client's timeout.
     cluster.node(3).freeze();
     let start = Instant::now();
     let (code, low) = delete(leader, 70, 1000);

@@ -26,12 +26,13 @@ fn is_cordoned(node: &Node) -> Vec<bool> {
 /// No request that names broker `id` gives it a replica.
 fn assert_takes_no_replicas(node: &Node, id: i32, why: &str) {
     node.place("other", &[&[node.id]]);
-    let created = node.ask(&requests::place("named", &[&[id]]), 7).topics.remove(0);
+    let created = node.call(&requests::place("named", &[&[id]]), 7).topics.remove(0);
     let assignments = Some(vec![CreatePartitionsAssignment { broker_ids: vec![id] }]);
     let topics = vec![CreatePartitionsTopic { name: "other".into(), count: 2, assignments }];
     let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, validate_only: false };
-    let grown = node.ask(&request, 3).results.remove(0);
-    let moved = node.ask(&reassignment("other", &[id]), 0).responses.remove(0).partitions.remove(0);
+    let grown = node.call(&request, 3).results.remove(0);
+    let moved =
+        node.call(&reassignment("other", &[id]), 0).responses.remove(0).partitions.remove(0);
     for (code, message) in [
         (created.error_code, created.error_message),
         (grown.error_code, grown.error_message),
@@ -86,7 +87,7 @@ fn cordoned_directories_take_no_new_replicas() {
     eventually("all are cordoned", || is_cordoned(node) == [true, true]);
     let spread = |name: &str| {
         let request = CreateTopicsRequest { validate_only: true, ..requests::create(name, 1, 2) };
-        cluster.node(2).ask(&request, 7).topics.remove(0).error_code
+        cluster.node(2).call(&request, 7).topics.remove(0).error_code
     };
     eventually("the controller knows", || spread("u") == ErrorCode::InvalidReplicationFactor);
     assert_takes_no_replicas(cluster.node(2), 3, "all its log directories are cordoned.");

@@ -13,7 +13,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, Node, PATIENCE, eventually, requests::BROKER};
+use crate::harness::{Cluster, Node, WAIT_TIMEOUT, eventually, requests::BROKER};
 
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
@@ -25,7 +25,7 @@ fn describe(node: &Node, resource_type: i8, name: &str) -> DescribeConfigsResult
         configuration_keys: None,
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    node.ask(&request, 4).results.remove(0)
+    node.call(&request, 4).results.remove(0)
 }
 
 /// The value of one key and where it comes from.
@@ -54,8 +54,8 @@ fn refused(node: &Node, resource: (i8, &str), key: &str, value: &str) -> (ErrorC
 /// Producers that the leader of partition 0 remembers.
 fn producers(node: &Node, topic: &str) -> usize {
     let topic = DescribeProducersTopic { name: topic.to_owned(), partition_indexes: vec![0] };
-    let answer = node.ask(&DescribeProducersRequest { topics: vec![topic] }, 0);
-    answer.topics[0].partitions[0].active_producers.len()
+    let response = node.call(&DescribeProducersRequest { topics: vec![topic] }, 0);
+    response.topics[0].partitions[0].active_producers.len()
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn what_changes_while_brokers_run_takes_effect() {
     let payload = [7; 5_000];
     let send = || {
         producer.send(BaseRecord::<(), _>::to("t").payload(&payload).partition(0)).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
     };
     send();
     assert_eq!(producers(node, "t"), 1);
@@ -104,17 +104,17 @@ fn log_levels_change_while_nodes_run() {
     let level = |logger: &str| value(node, of, logger).0.unwrap();
     assert_eq!(value(node, of, "root"), (Some("INFO".to_owned()), 6));
     assert_eq!(level(REQUESTS), "WARN");
-    let said = || node.log().matches("api=ListConfigResources").count();
-    let ask = || node.ask(&ListConfigResourcesRequest::default(), 1);
-    ask();
+    let output_of = || node.log().matches("api=ListConfigResources").count();
+    let send = || node.call(&ListConfigResourcesRequest::default(), 1);
+    send();
     set(node, of, REQUESTS, "DEBUG");
     assert_eq!((level(REQUESTS), level("kafka")), ("DEBUG".to_owned(), "INFO".to_owned()));
-    assert_eq!(said(), 0);
-    ask();
-    assert_eq!(said(), 1, "{}", node.log());
+    assert_eq!(output_of(), 0);
+    send();
+    assert_eq!(output_of(), 1, "{}", node.log());
     assert_eq!(delete(node, of, REQUESTS).error_code, ErrorCode::None);
-    ask();
-    assert_eq!((said(), level(REQUESTS)), (1, "WARN".to_owned()));
+    send();
+    assert_eq!((output_of(), level(REQUESTS)), (1, "WARN".to_owned()));
 
     set(node, of, "kafka.server.ReplicaManager", "TRACE");
     set(node, of, "root", "ERROR");
@@ -143,7 +143,7 @@ fn subscriptions_to_client_metrics_are_kept_and_shown() {
     let (node, of) = (cluster.node(2), (CLIENT_METRICS, "basic"));
     let listed = || {
         let request = ListConfigResourcesRequest { resource_types: vec![CLIENT_METRICS] };
-        let names = node.ask(&request, 1).config_resources.into_iter().map(|r| r.resource_name);
+        let names = node.call(&request, 1).config_resources.into_iter().map(|r| r.resource_name);
         names.collect::<Vec<_>>()
     };
     assert_eq!(value(node, of, "interval.ms"), (Some("300000".to_owned()), 5));

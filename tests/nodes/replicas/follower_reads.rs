@@ -27,7 +27,7 @@ fn a_follower_learns_that_a_burst_is_committed_without_waiting_for_more_records(
     let request = FetchRequest { topics, min_bytes: 1, max_wait_ms: 500, ..Default::default() };
     let is_served = |_| {
         sleep(Duration::from_millis(100));
-        follower.ask(&request, 12).responses[0].partitions[0].high_watermark == RECORDS
+        follower.call(&request, 12).responses[0].partitions[0].high_watermark == RECORDS
     };
     assert!((0..25).any(is_served), "not before the follower's fetch times out");
 }

@@ -21,7 +21,7 @@ use vltava_app::{
 };
 
 use crate::{
-    harness::{Cluster, Node, PATIENCE, eventually, requests},
+    harness::{Cluster, Node, WAIT_TIMEOUT, eventually, requests},
     healing::{assert_fails, tool},
 };
 
@@ -34,7 +34,7 @@ pub(super) fn write(leader: &Node) {
     let batch = Batch::of(1, 500_000, i64::try_from(now).unwrap());
     let request = ProduceRequest { acks: 1, ..requests::produce("t", &batch, None) };
     for _ in 0..RECORDS {
-        let response = leader.ask(&request, 12);
+        let response = leader.call(&request, 12);
         assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
     }
 }
@@ -50,7 +50,7 @@ fn log_end(node: &Node) -> i64 {
     let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
     // This replica id gets the log end instead of the high watermark.
     let request = ListOffsetsRequest { replica_id: -2, topics, ..Default::default() };
-    node.ask(&request, 6).topics[0].partitions[0].offset
+    node.call(&request, 6).topics[0].partitions[0].offset
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn an_election_waits_until_the_preferred_replica_has_caught_up() {
     scope(|scope| {
         let request =
             ElectLeadersRequest { topic_partitions: None, timeout_ms: 30_000, election_type: 0 };
-        let election = scope.spawn(move || leader.ask(&request, 2));
+        let election = scope.spawn(move || leader.call(&request, 2));
         sleep(Duration::from_secs(1));
         let meanwhile = leader.partition("t", 0).unwrap().leader_id;
         preferred.thaw();
@@ -89,7 +89,7 @@ fn a_stop_hands_over_to_the_follower_that_has_everything() {
     cluster.node(3).thaw();
     assert_leads_with_all_records(cluster.node(4));
     assert!(cluster.node_mut(2).ended().success());
-    assert_eq!(cluster.node(2).said("at risk"), [""; 0]);
+    assert_eq!(cluster.node(2).log_lines("at risk"), [""; 0]);
 }
 
 #[test]
@@ -144,9 +144,9 @@ fn safe_to_stop_does_not_trust_a_member_of_the_isr_that_is_behind() {
     let leader = cluster.node(2);
     eventually("the ISR grows", || leader.partition("t", 0).unwrap().isr_nodes.len() == 2);
 
-    let ask = || tool(leader, "safe-to-stop 2 --allow-unavoidable");
-    assert_fails(ask(), "t-0 may lose records: broker 3 lacks the leader's last");
-    eventually("it has caught up", || ask().is_ok());
+    let send = || tool(leader, "safe-to-stop 2 --allow-unavoidable");
+    assert_fails(send(), "t-0 may lose records: broker 3 lacks the leader's last");
+    eventually("it has caught up", || send().is_ok());
     cluster.node_mut(2).kill();
     assert_leads_with_all_records(cluster.node(3));
 }
@@ -166,7 +166,7 @@ fn a_safe_copy_has_the_log_end_in_its_epoch() {
         last_epoch,
         ..Default::default()
     });
-    let results = node.ask(&SyncRequest { replicas: replicas.to_vec() }, 0).replicas;
+    let results = node.call(&SyncRequest { replicas: replicas.to_vec() }, 0).replicas;
 
     let are_safe: Vec<_> = results.iter().map(|result| result.is_safe).collect();
     assert_eq!(are_safe, [false, true, false, false, false]);
@@ -225,7 +225,7 @@ fn a_follower_does_not_wait_for_records_that_nobody_acknowledged() {
     // It stays above the high watermark, as does one with `acks=all` whose follower has stopped.
     let producer: BaseProducer = cluster.node(2).client().set("acks", "0").create().unwrap();
     producer.send(BaseRecord::<str, str>::to("t").payload("v")).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     eventually("the record arrives", || log_end(cluster.node(2)) == 1);
     drop(producer);
 

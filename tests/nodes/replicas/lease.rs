@@ -24,7 +24,7 @@ fn write(node: &Node, topic: &str, timeout_ms: i32) -> ErrorCode {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let batch = Batch::of(1, 10, i64::try_from(now).unwrap());
     let request = ProduceRequest { acks: 1, timeout_ms, ..requests::produce(topic, &batch, None) };
-    node.ask(&request, 12).responses[0].partition_responses[0].error_code
+    node.call(&request, 12).responses[0].partition_responses[0].error_code
 }
 
 #[test]
@@ -82,12 +82,12 @@ async fn a_leader_that_is_cut_off_sends_its_clients_away() {
     eventually("it names no leader where another can be elected", || leaders() == [-1, 1]);
     let partitions = vec![FetchPartition::default()];
     let topics = vec![FetchTopic { topic: "t".to_owned(), partitions, ..Default::default() }];
-    let fetched = leader.ask(&FetchRequest { topics, ..Default::default() }, 12);
+    let fetched = leader.call(&FetchRequest { topics, ..Default::default() }, 12);
     assert_eq!(fetched.responses[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower);
 
     let request = MetadataRequest::default();
-    assert_eq!(client.ask(&request, 12).await.brokers.len(), 3);
-    assert!(client.try_ask(&request, 12).await.is_err(), "it must ask another broker");
+    assert_eq!(client.call(&request, 12).await.brokers.len(), 3);
+    assert!(client.try_call(&request, 12).await.is_err(), "it must ask another broker");
 
     others.iter().for_each(Node::thaw);
     eventually("it names a leader again", || leaders()[0] > 0);

@@ -31,9 +31,9 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Node, PATIENCE, eventually, read, requests};
+use crate::harness::{Node, WAIT_TIMEOUT, eventually, read, requests};
 
-/// Asks for these replicas of partition 0.
+/// Requests these replicas for partition 0.
 fn reassignment(topic: &str, replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
     let partition = ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
     AlterPartitionReassignmentsRequest {
@@ -45,7 +45,7 @@ fn reassignment(topic: &str, replicas: &[i32]) -> AlterPartitionReassignmentsReq
 impl Node {
     /// The log directories.
     fn log_dirs(&self) -> Vec<DescribeLogDirsResult> {
-        self.ask(&DescribeLogDirsRequest { topics: None }, 5).results
+        self.call(&DescribeLogDirsRequest { topics: None }, 5).results
     }
 
     /// Directories of replicas of a topic in the log directory `dir`, by their names.
@@ -78,7 +78,7 @@ impl Node {
 
     /// Moves partition 0 of a topic to these replicas.
     pub(crate) fn reassign(&self, topic: &str, replicas: &[i32]) {
-        let done = self.ask(&reassignment(topic, replicas), 0);
+        let done = self.call(&reassignment(topic, replicas), 0);
         assert_eq!(done.error_code, ErrorCode::None);
         assert_eq!(done.responses[0].partitions[0].error_code, ErrorCode::None, "{done:?}");
     }
@@ -92,7 +92,7 @@ impl Node {
             let record = BaseRecord::to(topic).key(&key).payload(&payload).partition(0);
             producer.send(record).map_err(|(e, _)| e).unwrap();
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
     }
 
     /// The keys of all records of partition 0, in order.

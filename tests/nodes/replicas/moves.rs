@@ -30,7 +30,7 @@ pub(super) fn move_to(node: &Node, topic: &str, dir: &str) -> ErrorCode {
             topics: vec![AlterReplicaLogDirTopic { name: topic.to_owned(), partitions: vec![0] }],
         }],
     };
-    node.ask(&request, 2).results[0].partitions[0].error_code
+    node.call(&request, 2).results[0].partitions[0].error_code
 }
 
 /// What lies of partition 0 in each directory: `a`, then `b`.
@@ -188,7 +188,7 @@ fn a_batch_above_a_lowered_segment_size_is_replicated_and_moved() {
     leader.place("t", &[&[2]]);
     let produce = |bytes| {
         let batch = Batch { key: Some(b"0".to_vec()), ..Batch::of(1, bytes, 1) };
-        let done = leader.ask(&requests::produce("t", &batch, None), 12);
+        let done = leader.call(&requests::produce("t", &batch, None), 12);
         done.responses[0].partition_responses[0].error_code
     };
     assert_eq!([9, 2 * MIB, 9].map(produce), [ErrorCode::None; 3]);
@@ -282,7 +282,7 @@ fn a_future_replica_that_cannot_repair_the_current_one_is_kept_and_named() {
     let stray = &node.on_disk(to, "t")[0];
     assert!(stray.ends_with("-stray"));
     for command in ["scrub", "doctor"] {
-        eventually(command, || tool(node, command).is_err_and(|said| said.contains(stray)));
+        eventually(command, || tool(node, command).is_err_and(|output| output.contains(stray)));
     }
     eventually("a skip warns", || {
         tool(node, "scrub --skip --topic t --partition 0").is_ok_and(|s| s.contains("has strays"))
@@ -339,7 +339,7 @@ fn future_replicas_that_a_start_cannot_resume_become_strays() {
         assert!(names.iter().any(|name| name.ends_with("-stray")), "{topic} in {dir}: {names:?}");
     }
     eventually("doctor reports them", || {
-        tool(node, "doctor").unwrap_or_else(|said| said).contains("stray")
+        tool(node, "doctor").unwrap_or_else(|output| output).contains("stray")
     });
     check(&cluster, 2, "t", &[10]);
 }

@@ -25,7 +25,7 @@ impl Producer {
             client_software_version: version.to_owned(),
             ..Default::default()
         };
-        assert_eq!(producer.0.block_on(producer.1.ask(&request, 3)).error_code, ErrorCode::None);
+        assert_eq!(producer.0.block_on(producer.1.call(&request, 3)).error_code, ErrorCode::None);
         producer
     }
 
@@ -33,7 +33,7 @@ impl Producer {
     fn send(&mut self, sequence: i32) -> Result<i64, ErrorCode> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
         let batch = Batch::of(1, 10, i64::try_from(now).unwrap()).by(7, 0, sequence);
-        let response = self.0.block_on(self.1.ask(&requests::produce("t", &batch, None), 12));
+        let response = self.0.block_on(self.1.call(&requests::produce("t", &batch, None), 12));
         let partition = &response.responses[0].partition_responses[0];
         match partition.error_code {
             ErrorCode::None => Ok(partition.base_offset),

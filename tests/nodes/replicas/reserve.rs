@@ -42,7 +42,7 @@ fn assert_paused(node: &Node, disk: &Tmpfs) {
     assert_fails(tool(node, "doctor"), "broker 2: the move of t-0 is paused");
     assert!(disk.free_mib() >= 2, "{} MiB", disk.free_mib());
 
-    let response = node.ask(&requests::produce("live", &Batch::of(1, 9000, 1), None), 12);
+    let response = node.call(&requests::produce("live", &Batch::of(1, 9000, 1), None), 12);
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
 }
 
@@ -60,7 +60,7 @@ fn a_move_between_log_directories_pauses_until_there_is_space() {
     fs::remove_file(node.dir.join("small/filler")).unwrap();
     node.await_log("Moved the replica to another log directory");
     assert_eq!(node.keys("t", RECORDS).len(), RECORDS);
-    assert!(!tool(node, "doctor").unwrap_or_else(|said| said).contains("is paused"));
+    assert!(!tool(node, "doctor").unwrap_or_else(|output| output).contains("is paused"));
 }
 
 #[test]

@@ -37,33 +37,33 @@ use super::{
     login,
 };
 use crate::harness::{
-    Cluster, PATIENCE, Raw, Roles, eventually,
+    Cluster, Raw, Roles, WAIT_TIMEOUT, eventually,
     requests::{BROKER, TOPIC, alter, create, with},
 };
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_logged_without_secrets() {
     let (node, _, mut root) = start("delegation.token.secret.key=k\n").await;
-    root.ask(&alter((8, "1"), &[("root", Some("ERROR"))]), 1).await;
+    root.call(&alter((8, "1"), &[("root", Some("ERROR"))]), 1).await;
     let topic = with(create("t", 2, 1), &[("retention.ms", "5")]);
-    let topic_id = root.ask(&topic, 7).await.topics[0].topic_id;
+    let topic_id = root.call(&topic, 7).await.topics[0].topic_id;
     let topics = vec![DeleteTopicState { name: None, topic_id }];
-    root.ask(&DeleteTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() }, 6).await;
+    root.call(&DeleteTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() }, 6).await;
     root.named("auto", true, false).await;
     root.enrol("bob", "hunter2").await;
     root.allow("bob", 2, "t", READ).await;
-    root.ask(&delete_all_acls(), 3).await;
+    root.call(&delete_all_acls(), 3).await;
     let entity =
         vec![QuotaEntity { entity_type: "user".to_owned(), entity_name: Some("bob".to_owned()) }];
     let ops = vec![QuotaOp { key: "producer_byte_rate".to_owned(), value: 9.0, remove: false }];
     let entries = vec![QuotaAlteration { entity, ops }];
-    root.ask(&AlterClientQuotasRequest { entries, validate_only: false }, 1).await;
-    let token = root.ask(&CreateDelegationTokenRequest::default(), 2).await;
-    root.ask(&ExpireDelegationTokenRequest { hmac: token.hmac, expiry_time_period_ms: -1 }, 2)
+    root.call(&AlterClientQuotasRequest { entries, validate_only: false }, 1).await;
+    let token = root.call(&CreateDelegationTokenRequest::default(), 2).await;
+    root.call(&ExpireDelegationTokenRequest { hmac: token.hmac, expiry_time_period_ms: -1 }, 2)
         .await;
     for key in ["listener.name.safe.ssl.key.password", "plugin.key", "vltava.mirror.client"] {
-        root.ask(&alter((BROKER, "1"), &[(key, Some("hunter2"))]), 1).await;
-        assert_eq!(node.said(&format!("SET {key}=[hidden]")).len(), 1, "{key}");
+        root.call(&alter((BROKER, "1"), &[(key, Some("hunter2"))]), 1).await;
+        assert_eq!(node.log_lines(&format!("SET {key}=[hidden]")).len(), 1, "{key}");
     }
     let token = format!("DelegationToken:{}", token.token_id);
     for (operation, resource, detail) in [
@@ -78,7 +78,7 @@ async fn changes_are_logged_without_secrets() {
         ("CreateDelegationToken", &token, "owner=User:root"),
         ("ExpireDelegationToken", &token, "expiry.ms="),
     ] {
-        let lines = node.said(&format!(
+        let lines = node.log_lines(&format!(
             "Audit operation={operation:?} resource={resource:?} outcome=\"SUCCESS\" \
              principal=\"User:root\" address=\"127.0.0.1\" listener=\"SAFE\""
         ));
@@ -90,9 +90,9 @@ async fn changes_are_logged_without_secrets() {
     let mut change = alter((TOPIC, "orders"), &[("retention.ms", Some("7"))]);
     for n in 0..=150 {
         change.validate_only = n == 150;
-        root.ask(&change, 1).await;
+        root.call(&change, 1).await;
     }
-    assert_eq!(node.said("SET retention.ms=7").len(), 150);
+    assert_eq!(node.log_lines("SET retention.ms=7").len(), 150);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +103,7 @@ async fn a_change_is_logged_after_its_client_has_disconnected() {
     let mut client = Raw::connect(broker).await;
     client.send(&create("t", 1, 1), 7).await;
     // Brokers do not serve this API, and close the connection.
-    assert!(client.try_ask(&UpdateRaftVoterRequest::default(), 0).await.is_err());
+    assert!(client.try_call(&UpdateRaftVoterRequest::default(), 0).await.is_err());
     controller.thaw();
     broker.await_log("operation=\"CreateTopics\" resource=\"Topic:t\" outcome=\"SUCCESS\"");
 }
@@ -136,7 +136,7 @@ async fn failures_and_denials_are_logged_and_counted_and_cannot_forge_lines() {
         let fields =
             format!("listener={listener:?} mechanism={mechanism:?} principal=\"User:{user}\"");
         node.await_log(&fields);
-        assert!(node.said(&fields)[0].contains("Failed authentication with /127.0.0.1 ("));
+        assert!(node.log_lines(&fields)[0].contains("Failed authentication with /127.0.0.1 ("));
     }
     let mut alice = Person::enter(&node, Login::plain("alice", "alice")).await.unwrap();
     let change = alter((TOPIC, FORGED), &[(FORGED, None), ("retention.ms", Some(FORGED))]);
@@ -165,27 +165,27 @@ async fn failures_and_denials_are_logged_and_counted_and_cannot_forge_lines() {
 async fn operations_on_nodes_features_groups_and_transactions_are_logged() {
     let (node, _, mut root) = start("").await;
     let (group, topic) = (|| "g".to_owned(), || "orders".to_owned());
-    root.ask(&UnregisterBrokerRequest { broker_id: 8 }, 0).await;
-    root.ask(&UnregisterControllerRequest { controller_id: 8 }, 0).await;
-    root.ask(&AddRaftVoterRequest { voter_id: 8, ..Default::default() }, 0).await;
-    root.ask(&RemoveRaftVoterRequest { voter_id: 8, ..Default::default() }, 0).await;
-    root.ask(&ElectLeadersRequest { election_type: 1, ..Default::default() }, 2).await;
+    root.call(&UnregisterBrokerRequest { broker_id: 8 }, 0).await;
+    root.call(&UnregisterControllerRequest { controller_id: 8 }, 0).await;
+    root.call(&AddRaftVoterRequest { voter_id: 8, ..Default::default() }, 0).await;
+    root.call(&RemoveRaftVoterRequest { voter_id: 8, ..Default::default() }, 0).await;
+    root.call(&ElectLeadersRequest { election_type: 1, ..Default::default() }, 2).await;
     let topics = vec![AlterReplicaLogDirTopic { name: topic(), partitions: vec![0] }];
     let dirs = vec![AlterReplicaLogDir { path: "/none".to_owned(), topics }];
-    root.ask(&AlterReplicaLogDirsRequest { dirs }, 2).await;
-    root.ask(&DeleteGroupsRequest { groups_names: vec![group()] }, 2).await;
+    root.call(&AlterReplicaLogDirsRequest { dirs }, 2).await;
+    root.call(&DeleteGroupsRequest { groups_names: vec![group()] }, 2).await;
     let partitions = vec![OffsetDeleteRequestPartition::default()];
     let topics = vec![OffsetDeleteRequestTopic { name: topic(), partitions }];
-    root.ask(&OffsetDeleteRequest { group_id: group(), topics }, 0).await;
+    root.call(&OffsetDeleteRequest { group_id: group(), topics }, 0).await;
     let partitions = vec![AlterShareGroupOffsetsRequestPartition::default()];
     let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: topic(), partitions }];
-    root.ask(&AlterShareGroupOffsetsRequest { group_id: group(), topics }, 0).await;
+    root.call(&AlterShareGroupOffsetsRequest { group_id: group(), topics }, 0).await;
     let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic() }];
-    root.ask(&DeleteShareGroupOffsetsRequest { group_id: group(), topics }, 0).await;
+    root.call(&DeleteShareGroupOffsetsRequest { group_id: group(), topics }, 0).await;
     let topics = vec![WritableTxnMarkerTopic { name: topic(), partition_indexes: vec![0] }];
     let markers = vec![WritableTxnMarker { producer_id: 5, topics, ..Default::default() }];
     let abort = WriteTxnMarkersRequest { markers };
-    root.ask(&abort, 1).await;
+    root.call(&abort, 1).await;
     // A coordinator's client id hides a marker only together with a broker's permission.
     let mut alice = Person::enter(&node, Login::plain("alice", "alice")).await.unwrap();
     for person in [&mut root, &mut alice] {
@@ -197,7 +197,7 @@ async fn operations_on_nodes_features_groups_and_transactions_are_logged() {
         upgrade_type: 2,
         ..Default::default()
     };
-    root.ask(&UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }, 2)
+    root.call(&UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }, 2)
         .await;
     for (operation, resource, detail, count) in [
         ("UnregisterBroker", "Broker:8", "", 1),
@@ -213,11 +213,11 @@ async fn operations_on_nodes_features_groups_and_transactions_are_logged() {
         ("WriteTxnMarkers", "Topic:orders", "ABORT partition=0, producer=5", 2),
         ("UpdateFeatures", "Feature:share.version", "outcome=\"SUCCESS\"", 1),
     ] {
-        let lines = node.said(&format!("Audit operation={operation:?} resource={resource:?}"));
+        let lines = node.log_lines(&format!("Audit operation={operation:?} resource={resource:?}"));
         assert!(lines.len() == count && lines[0].contains(detail), "{operation}: {}", node.log());
     }
     eventually("the disabled feature is logged", || {
-        node.said("Feature share.version changed").iter().any(|line| line.contains(" to 0"))
+        node.log_lines("Feature share.version changed").iter().any(|line| line.contains(" to 0"))
     });
 }
 
@@ -226,13 +226,13 @@ async fn a_client_without_credentials_does_not_hide_a_wrong_password() {
     const ATTEMPTS: usize = 120;
     let (node, ..) = start("connection.failed.authentication.delay.ms=0\n").await;
     for _ in 0..ATTEMPTS {
-        let mut client = Raw::dial(node.http, PATIENCE).await.unwrap();
-        assert!(client.try_ask(&create("t", 1, 1), 7).await.is_err());
+        let mut client = Raw::dial(node.http, WAIT_TIMEOUT).await.unwrap();
+        assert!(client.try_call(&create("t", 1, 1), 7).await.is_err());
     }
     node.await_log("Failed authentication");
 
     assert!(Person::enter(&node, Login::plain("alice", "wrong")).await.is_err());
     eventually("the wrong password has its own line", || {
-        node.said("principal=\"User:alice\"").iter().any(|line| !line.contains("suppressed"))
+        node.log_lines("principal=\"User:alice\"").iter().any(|line| !line.contains("suppressed"))
     });
 }

@@ -28,7 +28,7 @@ use vltava_app::{
 
 use super::{DESCRIBE, Person, READ, UNSIGNED, client, guarded_with, vltava};
 use crate::harness::{
-    Node, PATIENCE, authority::Authority, eventually, ports::free_port, requests::create,
+    Node, WAIT_TIMEOUT, authority::Authority, eventually, ports::free_port, requests::create,
 };
 
 const RECORDS: &str = "/messages?topic=orders";
@@ -94,7 +94,7 @@ pub(super) async fn start(settings: &str) -> (Node, Browser, Person) {
     ));
     eventually("the console is served", || browser.get("/style.css").0 == 200);
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
-    root.ask(&create("orders", 1, 1), 7).await;
+    root.call(&create("orders", 1, 1), 7).await;
     (node, browser, root)
 }
 
@@ -135,7 +135,7 @@ async fn a_session_follows_its_user_and_their_acls() {
         assert!(response.contains(&format!("location: {to}\r\n")), "{response}");
     }
     eventually("bob reads", || browser.get(RECORDS).0 == 200);
-    root.ask(&delete_all_acls(), 3).await;
+    root.call(&delete_all_acls(), 3).await;
     eventually("the ACL is revoked", || browser.get(RECORDS).0 == 403);
     browser.send("POST /sign-out", "", "");
     assert_eq!(browser.get("/").0, 401, "the old cookie is void");
@@ -145,7 +145,7 @@ async fn a_session_follows_its_user_and_their_acls() {
     eventually("a new password ends the session", || browser.get("/").0 == 401);
     assert_eq!(browser.sign_in("user=bob&password=new").0, 303);
     let deletions = vec![ScramCredentialDeletion { name: "bob".to_owned(), mechanism: 1 }];
-    root.ask(&AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }, 0).await;
+    root.call(&AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }, 0).await;
     eventually("deleting the user ends the session", || browser.get("/").0 == 401);
 }
 
@@ -179,7 +179,7 @@ async fn anonymous_acls_limit_records_and_plots() {
     for _ in 0..500 {
         producer.send(BaseRecord::<(), _>::to("orders").payload("the-record")).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
     eventually("the plot shows the records", || plots_traffic(&admin) == Some(true));
     assert_eq!((anonymous.get(RECORDS).0, plots_traffic(&anonymous)), (403, Some(false)));
     root.allow("ANONYMOUS", 2, "orders", READ).await;
@@ -328,7 +328,7 @@ async fn overload_names_its_users_only_to_those_who_may_describe_the_cluster() {
         page.contains(CAUSE) && page.contains(r"&lt;b&gt;backfill\u{1b}")
     });
 
-    let denied = node.ask(&ScrubRequest::default(), 0);
+    let denied = node.call(&ScrubRequest::default(), 0);
     assert_eq!(denied.error_code, ErrorCode::ClusterAuthorizationFailed);
     assert!(denied.resources.is_empty(), "{denied:?}");
     for path in ["/", "/metrics"] {

@@ -10,7 +10,7 @@ use std::{
 use vltava_app::security::oauth;
 
 use super::{PLAIN, UNSIGNED, guarded, safe, vltava};
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually};
 
 /// A controller that authenticates on its first listener, and not on its second.
 fn controller() -> Node {
@@ -36,14 +36,14 @@ fn controller() -> Node {
     node
 }
 
-/// Opens HTTP/2, and tells whether the server answers with its settings.
+/// Opens HTTP/2, and returns whether the server sends its settings.
 fn is_served(stream: &mut TcpStream) -> bool {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").unwrap();
     next_frame(stream) == Some(4)
 }
 
-/// The type of the next frame; `None` once the connection is closed. Answers pings, so that the
+/// The type of the next frame; `None` once the connection is closed. Acks pings, so that the
 /// keepalive is not what closes it.
 fn next_frame(stream: &mut TcpStream) -> Option<u8> {
     let mut head = [0; 9];
@@ -63,7 +63,7 @@ fn next_frame(stream: &mut TcpStream) -> Option<u8> {
 fn await_close(stream: &mut TcpStream) {
     let start = Instant::now();
     while next_frame(stream).is_some() {
-        assert!(start.elapsed() < PATIENCE, "the connection stays open");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "the connection stays open");
     }
 }
 
@@ -105,9 +105,9 @@ fn a_connection_ends_with_its_token() {
     let length = u32::try_from(token.len()).unwrap().to_be_bytes();
     let mut stream = TcpStream::connect(node.controller_address()).unwrap();
     stream.write_all(&[&b"NODE\0\0\0\x0bOAUTHBEARER"[..], &length, &token].concat()).unwrap();
-    let mut answer = [0; 5];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(answer, [1, 0, 0, 0, 0]);
+    let mut response = [0; 5];
+    stream.read_exact(&mut response).unwrap();
+    assert_eq!(response, [1, 0, 0, 0, 0]);
     assert!(is_served(&mut stream));
     await_close(&mut stream);
     assert!(now() + 1 >= ends, "closed before the token expired");

@@ -1,4 +1,4 @@
-//! Certificates, tokens and SCRAM messages that must not get in, and what a refusal reveals.
+//! Certificates, tokens and SCRAM messages that must not get in, and what a rejection reveals.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -15,7 +15,7 @@ use vltava_app::{
     security::{
         login::{Exchange, Known, Progress},
         oauth,
-        scram::{self, Asked, Challenge, Refused},
+        scram::{self, AuthError, Challenge, ClientFirst},
     },
     wire::{api::metadata::MetadataRequest, frame::encode_request},
 };
@@ -66,20 +66,20 @@ async fn a_keystore_as_truststore_admits_only_its_own_certificate() {
         {
             let config =
                 PeerConfig { credentials: tls(client, store).unwrap(), ..PeerConfig::new() };
-            let answer = async {
+            let response = async {
                 let mut peer =
                     vltava_app::net::PeerClient::connect("localhost", port, &config).await?;
                 peer.call(encode_request(1, None, &MetadataRequest::default(), 12).unwrap()).await
             };
-            assert_eq!(answer.await.is_ok(), admitted, "{client} against {store}");
+            assert_eq!(response.await.is_ok(), admitted, "{client} against {store}");
         }
     }
     let refused = tls("chain.p12", "chain-unmarked-ca.p12").unwrap_err();
     assert!(refused.contains("keytool -importcert"), "{refused}");
 }
 
-/// A listener's answer to the first message of a login.
-fn first_answer(mechanism: Mechanism, image: &Image, message: &[u8]) -> Progress {
+/// A listener's response to the first SASL message.
+fn first_response(mechanism: Mechanism, image: &Image, message: &[u8]) -> Progress {
     let settings = format!(
         "listeners=PLAINTEXT://:9092,CONTROLLER://:9093,SAFE://:9094\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SAFE:SASL_PLAINTEXT\n\
@@ -87,9 +87,9 @@ fn first_answer(mechanism: Mechanism, image: &Image, message: &[u8]) -> Progress
          listener.name.safe.oauthbearer.sasl.server.callback.handler.class={UNSIGNED}\n"
     );
     let config = load(&settings, &[]).unwrap();
-    let terms = config.listener("SAFE").unwrap().sasl.as_ref().unwrap();
+    let opts = config.listener("SAFE").unwrap().sasl.as_ref().unwrap();
     let issuer = &oauth::KeySet::default();
-    let known = Known { terms, image, token_key: None, issuer, tickets: None, now_ms: 5000 };
+    let known = Known { opts, image, token_key: None, issuer, tickets: None, now_ms: 5000 };
     Exchange::new(mechanism).receive(message, &known, "y").unwrap()
 }
 
@@ -108,30 +108,30 @@ fn malformed_jwts_are_rejected() {
         let parts =
             [format!(r#"{{"alg":"none"{header}}}"#), format!(r#"{{"sub":"a","exp":60,{claim}}}"#)];
         let token = parts.map(|part| URL_SAFE_NO_PAD.encode(part) + ".").concat();
-        let answer =
-            first_answer(Mechanism::OauthBearer, &Image::default(), &oauth::message(&token));
-        assert_eq!(matches!(answer, Progress::In(..)), admitted, "{header} {claim}");
+        let response =
+            first_response(Mechanism::OauthBearer, &Image::default(), &oauth::message(&token));
+        assert_eq!(matches!(response, Progress::In(..)), admitted, "{header} {claim}");
     }
 }
 
 #[test]
 fn scram_checks_channel_binding_and_mandatory_extensions() {
     for first in ["n,,m=1,n=a,r=x", "n,,n=a,r=x,m=1"] {
-        assert_eq!(Asked::read(first.as_bytes()), Err(Refused::Malformed("first")));
+        assert_eq!(ClientFirst::read(first.as_bytes()), Err(AuthError::Malformed("first")));
     }
-    let asked = Asked::read(b"n,a=a,n=a,r=x").unwrap();
-    let (challenge, _) = Challenge::new(ScramMechanism::Sha256, &asked, None, "y", b"");
+    let requested = ClientFirst::read(b"n,a=a,n=a,r=x").unwrap();
+    let (challenge, _) = Challenge::new(ScramMechanism::Sha256, &requested, None, "y", b"");
     // `Wrong`: the message got as far as its proof.
     for (binding, extension, why) in [
-        ("n,a=a,", "", Refused::Wrong),
-        ("n,,", "", Refused::Wrong),
-        ("y,,", "", Refused::Malformed("final")),
-        ("n,a=b,", "", Refused::Malformed("final")),
-        ("n,,", ",m=1", Refused::Malformed("final")),
+        ("n,a=a,", "", AuthError::Wrong),
+        ("n,,", "", AuthError::Wrong),
+        ("y,,", "", AuthError::Malformed("final")),
+        ("n,a=b,", "", AuthError::Malformed("final")),
+        ("n,,", ",m=1", AuthError::Malformed("final")),
     ] {
         let (c, p) = (STANDARD.encode(binding), STANDARD.encode([0; 32]));
         let last = format!("c={c},r=xy{extension},p={p}");
-        assert_eq!(challenge.answer(last.as_bytes()), Err(why), "{last}");
+        assert_eq!(challenge.verify(last.as_bytes()), Err(why), "{last}");
     }
 }
 
@@ -150,7 +150,7 @@ fn unknown_scram_users_look_like_known_ones() {
     };
     let challenge = |user: &str, password| {
         let first = format!("n,,n={user},r=x");
-        match first_answer(Mechanism::ScramSha256, &image(password), first.as_bytes()) {
+        match first_response(Mechanism::ScramSha256, &image(password), first.as_bytes()) {
             Progress::Goes(message) => String::from_utf8(message).unwrap(),
             Progress::In(..) => panic!("in without a proof"),
         }

@@ -200,7 +200,7 @@ fn generate(seed: u64) -> Hierarchy {
 }
 
 /// OpenSSL's reason for a rejection, or `OK`.
-fn ask_openssl(dir: &Path, hierarchy: &Hierarchy) -> String {
+fn verify_with_openssl(dir: &Path, hierarchy: &Hierarchy) -> String {
     let Hierarchy { trusted, untrusted, client, crls, crls_for_trusted, .. } = hierarchy;
     let mut command = Command::new("openssl");
     command.current_dir(dir).args(["verify", "-crl_check_all", "-no_check_time"]);
@@ -271,7 +271,7 @@ async fn every_listener_agrees_with_openssl() {
             let keystore = format!("{key}{client}{untrusted}");
             let client = Client::trusting(&node, "client.pem", &keystore, "nodes.pem");
             let ours = verdicts(&node, &client, ports).await;
-            let theirs = ask_openssl(&node.dir, hierarchy);
+            let theirs = verify_with_openssl(&node.dir, hierarchy);
             if ours != [theirs == "OK"; 4] {
                 differences.push(format!("SEED={seed}: {ours:?}, but OpenSSL says {theirs}"));
             }

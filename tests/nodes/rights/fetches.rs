@@ -43,11 +43,11 @@ async fn an_idle_session_learns_that_its_acl_is_gone() {
     let node = guarded();
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
     let mut alice = Person::enter(&node, Login::plain("alice", "alice")).await.unwrap();
-    root.ask(&create("t", 1, 1), 7).await;
+    root.call(&create("t", 1, 1), 7).await;
     root.allow("alice", TOPIC, "t", READ).await;
-    let id = tokio::time::timeout(crate::harness::PATIENCE, async {
+    let id = tokio::time::timeout(crate::harness::WAIT_TIMEOUT, async {
         loop {
-            let response = alice.ask(&fetch(0, 0, Some(0)), 12).await;
+            let response = alice.call(&fetch(0, 0, Some(0)), 12).await;
             if errors(&response) == [ErrorCode::None] {
                 break response.session_id;
             }
@@ -55,7 +55,7 @@ async fn an_idle_session_learns_that_its_acl_is_gone() {
     })
     .await
     .unwrap();
-    assert_eq!(errors(&alice.ask(&fetch(id, 1, None), 12).await), []);
+    assert_eq!(errors(&alice.call(&fetch(id, 1, None), 12).await), []);
 
     let any = DeleteAclsFilter {
         resource_type_filter: 1,
@@ -66,14 +66,14 @@ async fn an_idle_session_learns_that_its_acl_is_gone() {
         operation: 1,
         permission_type: 1,
     };
-    root.ask(&DeleteAclsRequest { filters: vec![any] }, 3).await;
+    root.call(&DeleteAclsRequest { filters: vec![any] }, 3).await;
     let denied = [ErrorCode::TopicAuthorizationFailed];
-    tokio::time::timeout(crate::harness::PATIENCE, async {
-        while errors(&alice.ask(&fetch(0, -1, Some(0)), 12).await) != denied {}
+    tokio::time::timeout(crate::harness::WAIT_TIMEOUT, async {
+        while errors(&alice.call(&fetch(0, -1, Some(0)), 12).await) != denied {}
     })
     .await
     .unwrap();
-    assert_eq!(errors(&alice.ask(&fetch(id, 2, None), 12).await), denied);
+    assert_eq!(errors(&alice.call(&fetch(id, 2, None), 12).await), denied);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,12 +87,12 @@ async fn a_new_connection_waits_for_what_its_client_has_read() {
     let entity = vec![QuotaEntity { entity_type: "client-id".to_owned(), entity_name: None }];
     let ops = vec![QuotaOp { key: "consumer_byte_rate".to_owned(), value: 100.0, remove: false }];
     let entries = vec![QuotaAlteration { entity, ops }];
-    raw.ask(&AlterClientQuotasRequest { entries, validate_only: false }, 1).await;
-    let first = raw.ask(&fetch(0, 0, Some(0)), 12).await;
+    raw.call(&AlterClientQuotasRequest { entries, validate_only: false }, 1).await;
+    let first = raw.call(&fetch(0, 0, Some(0)), 12).await;
     assert!(first.responses[0].partitions[0].records.len() > 50_000 && first.throttle_time_ms > 0);
 
     for (id, epoch, kept) in [(0, 0, 0), (0, -1, 0), (first.session_id, 1, first.session_id)] {
-        let next = Raw::connect(&node).await.ask(&fetch(id, epoch, Some(1)), 12).await;
+        let next = Raw::connect(&node).await.call(&fetch(id, epoch, Some(1)), 12).await;
         assert_eq!((next.error_code, next.session_id), (ErrorCode::None, kept));
         assert!(next.responses.is_empty() && next.throttle_time_ms > 100_000, "{next:?}");
     }

@@ -5,7 +5,7 @@ use vltava_app::{base::ErrorCode, config::sasl::Login, testing::batches::Batch};
 use super::{DESCRIBE, Person, guarded};
 use crate::{
     harness::{
-        PATIENCE,
+        WAIT_TIMEOUT,
         requests::{BROKER, alter, create, produce},
     },
     healing::tool,
@@ -18,21 +18,21 @@ const ALTER_CONFIGS: i8 = 11;
 async fn confirm_does_not_lift_the_hold_for_topics_that_it_cannot_see() {
     let node = guarded();
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
-    assert_eq!(root.ask(&create("hidden", 1, 1), 7).await.topics[0].error_code, ErrorCode::None);
+    assert_eq!(root.call(&create("hidden", 1, 1), 7).await.topics[0].error_code, ErrorCode::None);
     let record = produce("hidden", &Batch::of(1, 10, 0), None);
     let written = async {
-        while root.ask(&record, 9).await.responses[0].partition_responses[0].error_code
+        while root.call(&record, 9).await.responses[0].partition_responses[0].error_code
             != ErrorCode::None
         {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, written).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, written).await.unwrap();
     let hold = alter((BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
-    assert_eq!(root.ask(&hold, 1).await.responses[0].error_code, ErrorCode::None);
+    assert_eq!(root.call(&hold, 1).await.responses[0].error_code, ErrorCode::None);
     for operation in [DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS] {
         root.allow("ANONYMOUS", 4, "kafka-cluster", operation).await;
     }
-    let told = tool(&node, "recover confirm").unwrap_err();
-    assert!(told.contains("1 topics on broker 1 that the user may not describe"), "{told}");
+    let error = tool(&node, "recover confirm").unwrap_err();
+    assert!(error.contains("1 topics on broker 1 that the user may not describe"), "{error}");
 }

@@ -24,7 +24,8 @@ use vltava_app::{
 
 use super::{Person, guarded_with, oauth::is_admitted, registry::Http, vltava};
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, eventually, ports::free_port, requests::create,
+    CLUSTER_ID, Cluster, Node, Raw, Roles, WAIT_TIMEOUT, eventually, ports::free_port,
+    requests::create,
 };
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
@@ -34,7 +35,7 @@ const LOGIN: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackH
 const SECRET: &str = "s3cret+b/c%41=";
 const ENCODED: &str = "s3cret%2Bb%2Fc%2541%3D";
 
-/// A token's text says what the provider answers.
+/// A token's text sets the provider's response.
 #[derive(Default)]
 struct Provider {
     /// The forms of all introspection requests.
@@ -62,7 +63,7 @@ impl Provider {
         (provider, url)
     }
 
-    /// Answers one request; false at the end of the connection.
+    /// Handles one request; false at the end of the connection.
     fn serve(&self, mut stream: &TcpStream) -> bool {
         let mut reader = BufReader::new(stream);
         let lines = reader.by_ref().lines().map_while(Result::ok);
@@ -148,14 +149,14 @@ fn proof(token: &str) -> SaslAuthenticateRequest {
 }
 
 async fn handshake(node: &Node) -> Raw {
-    let mut raw = Raw::dial(node.http, PATIENCE).await.unwrap();
-    raw.ask(&SaslHandshakeRequest { mechanism: Mechanism::OauthBearer.name().into() }, 1).await;
+    let mut raw = Raw::dial(node.http, WAIT_TIMEOUT).await.unwrap();
+    raw.call(&SaslHandshakeRequest { mechanism: Mechanism::OauthBearer.name().into() }, 1).await;
     raw
 }
 
 async fn present(node: &Node, token: &str) -> Result<(Raw, SaslAuthenticateResponse), NetError> {
     let mut raw = handshake(node).await;
-    let response = raw.try_ask(&proof(token), 2).await?;
+    let response = raw.try_call(&proof(token), 2).await?;
     Ok((raw, response))
 }
 
@@ -170,7 +171,7 @@ async fn the_provider_decides_who_a_token_admits() {
     ] {
         let (mut raw, response) = present(&node, token).await.unwrap();
         assert!(response.auth_bytes.is_empty() && response.session_lifetime_ms > 0, "{response:?}");
-        assert_eq!(raw.ask(&create("t", 1, 1), 7).await.topics[0].error_code, expected, "{token}");
+        assert_eq!(raw.call(&create("t", 1, 1), 7).await.topics[0].error_code, expected, "{token}");
     }
 
     let file = node.dir.join("client.properties");
@@ -202,7 +203,7 @@ async fn the_provider_decides_who_a_token_admits() {
     ] {
         let (mut raw, challenge) = present(&node, token).await.unwrap();
         assert_eq!(challenge.auth_bytes, r#"{"status":"invalid_token"}"#, "{why}");
-        let rejection = raw.ask(&SaslAuthenticateRequest { auth_bytes: vec![1].into() }, 2).await;
+        let rejection = raw.call(&SaslAuthenticateRequest { auth_bytes: vec![1].into() }, 2).await;
         assert_eq!(rejection.error_code, ErrorCode::SaslAuthenticationFailed, "{why}");
         node.await_log(why);
     }
@@ -229,7 +230,7 @@ async fn a_failure_of_the_provider_is_not_the_clients() {
     ] {
         assert!(present(&node, token).await.is_err(), "{token}");
         let why = format!("token introspection failed: {why}");
-        eventually(&why, || node.said(&why).iter().any(|line| line.contains("WARN")));
+        eventually(&why, || node.log_lines(&why).iter().any(|line| line.contains("WARN")));
     }
 
     let mut http = Http::connect(port, None).await.unwrap();
@@ -266,7 +267,7 @@ async fn the_manuals_sample_admits_only_access_tokens_for_the_broker() {
             let (_, response) = present(&node, token).await.unwrap();
             assert_eq!(response.auth_bytes.is_empty(), token == "bearer", "{token}: {settings}");
         }
-        assert!(node.said("of tokens is not checked").is_empty());
+        assert!(node.log_lines("of tokens is not checked").is_empty());
     }
 
     let node = guarded_with(&sample.replace(TYPE, "").replace("oauth.check.audience", "unused"));
@@ -294,7 +295,7 @@ async fn a_slow_provider_gets_a_bounded_number_of_requests() {
     hasty.send(&create("t", 1, 1), 7).await;
     assert!(hasty.receive::<SaslAuthenticateRequest>(2).await.is_err());
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
-    assert_eq!(root.ask(&create("t", 1, 1), 7).await.topics[0].error_code, ErrorCode::None);
+    assert_eq!(root.call(&create("t", 1, 1), 7).await.topics[0].error_code, ErrorCode::None);
     assert_eq!(provider.slow.load(SeqCst), 32);
 
     provider.is_released.store(true, SeqCst);
@@ -327,8 +328,8 @@ fn a_controller_introspects_the_tokens_of_nodes_and_times_out() {
         ("oauth.userinfo.endpoint.uri=x", "user info is not requested"),
     ] {
         configure(&node, &https, options);
-        let refusal = node.refusal();
-        assert!(refusal.contains(why), "{refusal}");
+        let rejection = node.rejection();
+        assert!(rejection.contains(why), "{rejection}");
     }
     configure(&node, &url, "oauth.read.timeout.seconds=2");
     node.start();

@@ -27,12 +27,12 @@ const ALL_BROKERS: (i8, &str) = (BROKER, "");
 
 impl Person {
     async fn set(&mut self, of: (i8, &str), keys: &[(&str, Option<&str>)]) -> ErrorCode {
-        self.ask(&alter(of, keys), 1).await.responses[0].error_code
+        self.call(&alter(of, keys), 1).await.responses[0].error_code
     }
 
     async fn copy(&mut self, epoch: i32, producer_id: i64) -> ErrorCode {
         let origin = format!("{}/{epoch}/{producer_id}", Uuid([7; 16]));
-        self.ask(&with(create("t", 1, 1), &[(ORIGIN, &origin)]), 7).await.topics[0].error_code
+        self.call(&with(create("t", 1, 1), &[(ORIGIN, &origin)]), 7).await.topics[0].error_code
     }
 }
 
@@ -69,7 +69,7 @@ async fn only_super_users_manage_a_mirror() {
         all.configs.resize_with(1, Default::default);
         (all.configs[0].name, all.configs[0].value) = (key.to_owned(), Some("1".to_owned()));
         let replace = AlterConfigsRequest { resources: vec![all], validate_only: false };
-        assert_eq!(alice.ask(&replace, 2).await.responses[0].error_code, code);
+        assert_eq!(alice.call(&replace, 2).await.responses[0].error_code, code);
     }
 
     // Replacing all other keys left the mirror and its credentials in place.
@@ -116,7 +116,7 @@ fn a_streams_application_cannot_have_a_copy_created() {
         ..Default::default()
     };
     eventually("the application is told why", || {
-        node.ask(&crate::harness::requests::find(0, "app"), 6);
-        format!("{:?}", node.ask(&join, 1).status).contains("only vltava mirror sets")
+        node.call(&crate::harness::requests::find(0, "app"), 6);
+        format!("{:?}", node.call(&join, 1).status).contains("only vltava mirror sets")
     });
 }

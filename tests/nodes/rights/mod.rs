@@ -56,7 +56,7 @@ use vltava_app::{
 };
 
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read, requests::create,
+    CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, read, requests::create,
 };
 
 const MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
@@ -149,10 +149,10 @@ impl Person {
         PeerClient::connect("127.0.0.1", node.http, &config).await.map(Self)
     }
 
-    async fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+    async fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let frame = encode_request(1, None, request, version).unwrap();
-        let answer = self.0.call(frame).await.unwrap();
-        decode_response(&answer, version).unwrap().1
+        let response = self.0.call(frame).await.unwrap();
+        decode_response(&response, version).unwrap().1
     }
 
     /// Gives `user` a password.
@@ -169,8 +169,8 @@ impl Person {
         };
         let upsertions = vec![upsertion];
         let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions };
-        let answer = self.ask(&request, 0).await;
-        assert_eq!(answer.results[0].error_code, ErrorCode::None, "{answer:?}");
+        let response = self.call(&request, 0).await;
+        assert_eq!(response.results[0].error_code, ErrorCode::None, "{response:?}");
     }
 
     /// Allows `user` to do it to a resource, by Kafka's numbers.
@@ -184,26 +184,26 @@ impl Person {
             operation,
             permission_type: 3,
         };
-        let answer = self.ask(&CreateAclsRequest { creations: vec![creation] }, 3).await;
-        assert_eq!(answer.results[0].error_code, ErrorCode::None, "{answer:?}");
+        let response = self.call(&CreateAclsRequest { creations: vec![creation] }, 3).await;
+        assert_eq!(response.results[0].error_code, ErrorCode::None, "{response:?}");
     }
 
-    /// What they are told of one topic. `make`: it is to be made if it is missing.
+    /// The metadata they get for one topic. `make`: create it if it is missing.
     async fn named(&mut self, topic: &str, make: bool, include: bool) -> MetadataResponseTopic {
-        let asked = MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() };
+        let requested = MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() };
         let request = MetadataRequest {
-            topics: Some(vec![asked]),
+            topics: Some(vec![requested]),
             allow_auto_topic_creation: make,
             include_topic_authorized_operations: include,
             ..Default::default()
         };
-        self.ask(&request, 12).await.topics.remove(0)
+        self.call(&request, 12).await.topics.remove(0)
     }
 
     /// The topics that they see.
     async fn topics(&mut self) -> Vec<String> {
-        let answer = self.ask(&MetadataRequest { topics: None, ..Default::default() }, 12).await;
-        answer.topics.into_iter().filter_map(|topic| topic.name).collect()
+        let response = self.call(&MetadataRequest { topics: None, ..Default::default() }, 12).await;
+        response.topics.into_iter().filter_map(|topic| topic.name).collect()
     }
 }
 
@@ -223,16 +223,16 @@ async fn users_do_what_rules_allow_on_every_broker() {
     let mut root = Person::enter(node, login("root", "r")).await.unwrap();
     root.enrol("alice", "wonder, land=").await;
     for name in ["open", "hidden"] {
-        let made = root.ask(&create(name, 1, 3), 7).await;
+        let made = root.call(&create(name, 1, 3), 7).await;
         assert_eq!(made.topics[0].error_code, ErrorCode::None, "{made:?}");
     }
     let enter = async |node| Person::enter(node, login("alice", "wonder, land=")).await;
     let mut alice = enter(node).await.unwrap();
     assert!(alice.topics().await.is_empty(), "nothing is seen without a rule");
-    let made = alice.ask(&create("hers", 1, 3), 7).await;
+    let made = alice.call(&create("hers", 1, 3), 7).await;
     assert_eq!(made.topics[0].error_code, ErrorCode::TopicAuthorizationFailed);
     let refused =
-        alice.ask(&CreateAclsRequest { creations: vec![AclCreation::default()] }, 3).await;
+        alice.call(&CreateAclsRequest { creations: vec![AclCreation::default()] }, 3).await;
     assert_eq!(refused.results[0].error_code, ErrorCode::ClusterAuthorizationFailed);
 
     root.allow("alice", 2, "new", DESCRIBE).await;
@@ -244,9 +244,9 @@ async fn users_do_what_rules_allow_on_every_broker() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     for (include, operations) in [(true, 1 << DESCRIBE), (false, i32::MIN)] {
-        let answer = alice.named("new", false, include).await;
-        assert_eq!(answer.error_code, ErrorCode::UnknownTopicOrPartition);
-        assert_eq!(answer.topic_authorized_operations, operations);
+        let response = alice.named("new", false, include).await;
+        assert_eq!(response.error_code, ErrorCode::UnknownTopicOrPartition);
+        assert_eq!(response.topic_authorized_operations, operations);
     }
     let made = alice.named("new", true, true).await;
     assert_eq!(made.error_code, ErrorCode::TopicAuthorizationFailed, "she may not make it");
@@ -261,23 +261,24 @@ async fn users_do_what_rules_allow_on_every_broker() {
         let replica_state = ReplicaState { replica_id, replica_epoch: -1 };
         let topics = vec![nobody_knows.clone()];
         let request = FetchRequest { replica_state, topics, ..Default::default() };
-        let answer = alice.ask(&request, 15).await;
-        assert_eq!(answer.responses[0].partitions[0].error_code, code, "{answer:?}");
+        let response = alice.call(&request, 15).await;
+        assert_eq!(response.responses[0].partitions[0].error_code, code, "{response:?}");
     }
 
     let mut elsewhere = enter(cluster.node(3)).await.unwrap();
     let deleting = async {
         for i in 0..20 {
-            let topic_id = root.ask(&create(&format!("hers{i}"), 1, 3), 7).await.topics[0].topic_id;
+            let topic_id =
+                root.call(&create(&format!("hers{i}"), 1, 3), 7).await.topics[0].topic_id;
             let topics = vec![DeleteTopicState { name: None, topic_id }];
             let request = DeleteTopicsRequest { topics, timeout_ms: 5000, ..Default::default() };
-            let answer = elsewhere.ask(&request, 6).await.responses.remove(0);
+            let response = elsewhere.call(&request, 6).await.responses.remove(0);
             let expected = (ErrorCode::TopicAuthorizationFailed, None);
-            let found = (answer.error_code, answer.name);
+            let found = (response.error_code, response.name);
             assert_eq!(found, expected, "that broker may not know it yet");
         }
     };
-    tokio::time::timeout(PATIENCE, deleting).await.expect("all are refused in time");
+    tokio::time::timeout(WAIT_TIMEOUT, deleting).await.expect("all are refused in time");
 
     root.allow("alice", 2, "open", READ).await;
     root.allow("alice", 2, "open", WRITE).await;
@@ -301,7 +302,7 @@ async fn users_do_what_rules_allow_on_every_broker() {
         let clients = client(node);
         let producer: BaseProducer = clients.create().unwrap();
         producer.send(BaseRecord::<(), _>::to("open").payload("x")).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
         assert_eq!(read(clients.clone(), "open", 1, 1).len(), 1);
         let consumer: BaseConsumer = clients.clone().set("group.id", "other").create().unwrap();
         consumer.subscribe(&["open"]).unwrap();
@@ -311,13 +312,16 @@ async fn users_do_what_rules_allow_on_every_broker() {
             matches!(error, Some(KafkaError::MessageConsumption(found)) if found == code)
         });
         let anonymous: BaseConsumer = node.client().set("group.id", "g").create().unwrap();
-        let seen = anonymous.fetch_metadata(None, PATIENCE).unwrap();
+        let seen = anonymous.fetch_metadata(None, WAIT_TIMEOUT).unwrap();
         assert!(seen.topics().is_empty(), "who did not log in sees nothing either");
     });
-    // The client asks any broker for its coordinator.
+    // The client queries any broker for its coordinator.
     let denial = "User:alice is Denied operation = DESCRIBE";
-    assert!(cluster.nodes.iter().any(|node| !node.said(denial).is_empty()), "refusals are logged");
-    assert!(node.said("wonder").is_empty() && node.said("password=r").is_empty());
+    assert!(
+        cluster.nodes.iter().any(|node| !node.log_lines(denial).is_empty()),
+        "refusals are logged"
+    );
+    assert!(node.log_lines("wonder").is_empty() && node.log_lines("password=r").is_empty());
 
     let filter = DeleteAclsFilter {
         resource_type_filter: 1,
@@ -327,11 +331,11 @@ async fn users_do_what_rules_allow_on_every_broker() {
         permission_type: 1,
         ..Default::default()
     };
-    let gone = root.ask(&DeleteAclsRequest { filters: vec![filter] }, 3).await;
+    let gone = root.call(&DeleteAclsRequest { filters: vec![filter] }, 3).await;
     assert_eq!(gone.filter_results[0].matching_acls.len(), 4);
     let deletions = vec![ScramCredentialDeletion { name: "alice".to_owned(), mechanism: 1 }];
     let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
-    assert_eq!(root.ask(&request, 0).await.results[0].error_code, ErrorCode::None);
+    assert_eq!(root.call(&request, 0).await.results[0].error_code, ErrorCode::None);
     for (node, alice) in cluster.nodes.iter().zip(&mut sees) {
         let mut left = 100;
         while !alice.topics().await.is_empty() || enter(node).await.is_ok() {
@@ -351,8 +355,8 @@ fn a_node_with_a_wrong_password_stays_out() {
     std::fs::write(node.config(), settings.replace("password=r", "password=x")).unwrap();
     node.start();
     eventually("the others say so", || {
-        let said = |node: &Node| node.log().contains("of a node on the controller listener");
-        others.iter().any(said)
+        let describe = |node: &Node| node.log().contains("of a node on the controller listener");
+        others.iter().any(describe)
     });
     assert_eq!(node.log().matches("registered with the controller").count(), 1, "not again");
 }
@@ -372,7 +376,7 @@ async fn clients_are_held_to_their_quotas() {
         entries: vec![QuotaAlteration { entity, ops }],
         validate_only: false,
     };
-    assert_eq!(node.ask(&request, 1).entries[0].error_code, ErrorCode::None);
+    assert_eq!(node.call(&request, 1).entries[0].error_code, ErrorCode::None);
     let config = node.client();
     let done = tokio::task::spawn_blocking(move || {
         let producer: BaseProducer = config
@@ -388,14 +392,14 @@ async fn clients_are_held_to_their_quotas() {
                 Err(_) => producer.poll(Duration::from_millis(20)),
             }
         }
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
         let wrote = sent as f64 / start.elapsed().as_secs_f64();
         let start = Instant::now();
         let count = read(config.clone(), "t", 1, sent / value.len()).len();
         (wrote, (count * value.len()) as f64 / start.elapsed().as_secs_f64())
     });
     let (wrote, read) = done.await.unwrap();
-    // What a client may do at once, before it is told to pause, counts in so short a time.
+    // A client's initial burst, before it is throttled, matters in so short a time.
     for rate in [wrote, read] {
         assert!((LIMIT * 0.8..LIMIT * 1.3).contains(&rate), "{wrote} {read}");
     }
@@ -427,7 +431,7 @@ async fn a_token_of_somebody_else_lets_in_whom_it_names() {
         Some(NetError::Login { why, .. }) => assert!(why.contains("invalid_token"), "{why}"),
         other => panic!("{other:?}"),
     }
-    assert!(!node.said("the token has expired").is_empty());
+    assert!(!node.log_lines("the token has expired").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -436,18 +440,18 @@ async fn a_token_lets_its_owner_in_until_it_ends() {
     let node = cluster.node(2);
     let mut root = Person::enter(node, login("root", "r")).await.unwrap();
     let request = CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() };
-    let token = root.ask(&request, 3).await;
+    let token = root.call(&request, 3).await;
     assert_eq!(token.error_code, ErrorCode::None, "{token:?}");
     let password = vltava_app::security::tokens::password(&token.hmac);
     let by_token = Login { by_token: true, ..login(&token.token_id, &password) };
     let mut guest = Person::enter(node, by_token.clone()).await.unwrap();
-    let made = guest.ask(&create("t", 1, 1), 7).await;
+    let made = guest.call(&create("t", 1, 1), 7).await;
     assert_eq!(made.topics[0].error_code, ErrorCode::None, "as its owner: {made:?}");
-    let again = guest.ask(&request, 3).await;
+    let again = guest.call(&request, 3).await;
     assert_eq!(again.error_code, ErrorCode::DelegationTokenRequestNotAllowed);
-    let shown = root.ask(&DescribeDelegationTokenRequest { owners: None }, 3).await;
+    let shown = root.call(&DescribeDelegationTokenRequest { owners: None }, 3).await;
     assert_eq!(shown.tokens.len(), 1);
     let end = ExpireDelegationTokenRequest { hmac: token.hmac, expiry_time_period_ms: -1 };
-    assert_eq!(root.ask(&end, 2).await.error_code, ErrorCode::None);
+    assert_eq!(root.call(&end, 2).await.error_code, ErrorCode::None);
     assert!(Person::enter(node, by_token).await.is_err(), "it has ended");
 }

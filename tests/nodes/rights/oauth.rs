@@ -22,7 +22,9 @@ use vltava_app::{
 };
 
 use super::{PLAIN, settings::load};
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, ports::free_port};
+use crate::harness::{
+    CLUSTER_ID, Cluster, Node, Roles, WAIT_TIMEOUT, eventually, ports::free_port,
+};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
 
@@ -89,7 +91,7 @@ fn authenticate(node: &Node, token: &str) -> (u8, u32) {
     let message = oauth::message(token);
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     let mut stream = TcpStream::connect(node.controller_address()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     stream.write_all(&[&b"NODE\0\0\0\x0bOAUTHBEARER"[..], &length, &message].concat()).unwrap();
     let mut head = [0; 5];
     stream.read_exact(&mut head).unwrap();
@@ -99,7 +101,7 @@ fn authenticate(node: &Node, token: &str) -> (u8, u32) {
 
 #[test]
 fn no_token_is_called_invalid_before_the_jwks_has_arrived() {
-    // A refusal without a message, for which a Kafka listener only closes the connection.
+    // A rejection without a message, for which a Kafka listener only closes the connection.
     const DISCONNECTED: (u8, u32) = (2, 0);
     let [(key, valid), (_, foreign)] = ["ours", "theirs"].map(issue);
     let provider = Arc::new(Mutex::new(Provider { keys: vec![key], requests: 0 }));

@@ -15,7 +15,7 @@ use vltava_app::{
 
 use super::{Person, WRITE, guarded_with};
 use crate::harness::{
-    CLUSTER_ID, Node, PATIENCE,
+    CLUSTER_ID, Node, WAIT_TIMEOUT,
     ports::free_port,
     requests::{TOPIC, alter, create, with},
 };
@@ -77,7 +77,7 @@ impl Tenants {
             root.allow(user, TOPIC, user, WRITE).await;
         }
         // Its response follows all earlier metadata.
-        root.ask(&create("t", 1, 1), 7).await;
+        root.call(&create("t", 1, 1), 7).await;
         Self { node, port, root }
     }
 
@@ -134,7 +134,7 @@ async fn the_produce_quota_applies_to_changes_of_the_registry() {
         let entries = vec![QuotaAlteration { entity: vec![user.clone()], ops: vec![quota] }];
         AlterClientQuotasRequest { entries, validate_only: false }
     };
-    lab.root.ask(&set_quota(100.0), 1).await;
+    lab.root.call(&set_quota(100.0), 1).await;
     assert_eq!(lab.register("root", 0).await.0, 200);
 
     // As in Kafka, the request that exceeds the quota is served, and the next one pays.
@@ -145,9 +145,9 @@ async fn the_produce_quota_applies_to_changes_of_the_registry() {
     assert_eq!(lab.register("alice", served[0]).await.0, 200, "what writes nothing is served");
     assert_eq!(lab.register("node", 0).await.0, 200);
 
-    lab.root.ask(&set_quota(1e9), 1).await;
+    lab.root.call(&set_quota(1e9), 1).await;
     // Its response follows all earlier metadata.
-    lab.root.ask(&create("later", 1, 1), 7).await;
+    lab.root.call(&create("later", 1, 1), 7).await;
     assert_eq!(lab.register("alice", 3).await.0, 200, "the advice of the error works");
 }
 
@@ -163,20 +163,21 @@ async fn a_tenant_cannot_protect_their_topic_as_the_registrys() {
 
     let pinned = with(create("mine", 1, 1), &[compact, (KEY, "shared")]);
     let began = Instant::now();
-    let mut result = alice.ask(&pinned, 7).await.topics.remove(0);
-    while result.error_code == ErrorCode::TopicAuthorizationFailed && began.elapsed() < PATIENCE {
+    let mut result = alice.call(&pinned, 7).await.topics.remove(0);
+    while result.error_code == ErrorCode::TopicAuthorizationFailed && began.elapsed() < WAIT_TIMEOUT
+    {
         sleep(Duration::from_millis(10)).await;
-        result = alice.ask(&pinned, 7).await.topics.remove(0);
+        result = alice.call(&pinned, 7).await.topics.remove(0);
     }
     assert_eq!(result.error_code, ErrorCode::ClusterAuthorizationFailed);
     assert!(result.error_message.unwrap().contains(KEY));
 
-    let created = alice.ask(&with(create("mine", 1, 1), &[compact]), 7).await;
+    let created = alice.call(&with(create("mine", 1, 1), &[compact]), 7).await;
     assert_eq!(created.topics[0].error_code, ErrorCode::None);
     let protect = alter((TOPIC, "mine"), &[(KEY, Some(" exclusive"))]);
-    let denied = alice.ask(&protect, 1).await;
+    let denied = alice.call(&protect, 1).await;
     assert_eq!(denied.responses[0].error_code, ErrorCode::ClusterAuthorizationFailed);
-    assert_eq!(lab.root.ask(&protect, 1).await.responses[0].error_code, ErrorCode::None);
+    assert_eq!(lab.root.call(&protect, 1).await.responses[0].error_code, ErrorCode::None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -94,7 +94,7 @@ impl Client {
     /// Under TLS 1.3 a client learns of its rejection only with the first response.
     pub(super) async fn enter(&self, port: u16) -> Result<Raw, NetError> {
         let mut raw = Raw::enter("localhost", port, &self.0).await?;
-        raw.try_ask(&ApiVersionsRequest::default(), 0).await?;
+        raw.try_call(&ApiVersionsRequest::default(), 0).await?;
         Ok(raw)
     }
 }
@@ -117,13 +117,13 @@ async fn a_revocation_rejects_new_connections_and_closes_open_ones() {
     // Each connection has its own timer, and the log shows a repeated line once.
     for open in [&mut hers, &mut at_controller] {
         let closed = async {
-            while open.try_ask(&ApiVersionsRequest::default(), 0).await.is_ok() {
+            while open.try_call(&ApiVersionsRequest::default(), 0).await.is_ok() {
                 sleep(Duration::from_millis(50)).await;
             }
         };
         timeout(Duration::from_secs(30), closed).await.unwrap();
     }
-    his.ask(&MetadataRequest::default(), 12).await;
+    his.call(&MetadataRequest::default(), 12).await;
 
     // The last good list stays, also if a CA of the same name has signed the new one.
     put(&node, "crl.pem", &ca.crl(&[])[..100], "has no END line");
@@ -185,7 +185,7 @@ async fn every_ca_of_a_chain_needs_a_crl_and_can_be_revoked() {
             // The console takes the CRLs along with the truststore of its sign-in listener.
             assert!(client.enter(https).await.is_err());
             eventually("HTTPS rejects it", || {
-                node.said("is revoked").iter().any(|line| line.contains("HTTPS"))
+                node.log_lines("is revoked").iter().any(|line| line.contains("HTTPS"))
             });
         }
     }
@@ -400,13 +400,16 @@ fn a_follower_stops_fetching_from_a_revoked_leader_that_lacks_the_crl() {
     leader.make(&requests::place("t", &[&[1, 2]]));
     let write = requests::produce("t", &Batch::default(), None);
     eventually("both have a record", || {
-        leader.ask(&write, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+        leader.call(&write, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
     });
 
     fs::write(follower.dir.join("next"), ca.crl(&[1])).unwrap();
     fs::rename(follower.dir.join("next"), follower.dir.join("crl.pem")).unwrap();
     eventually("its fetcher fails", || {
-        follower.said("Error in replica fetcher").iter().any(|line| line.contains("is revoked"))
+        follower
+            .log_lines("Error in replica fetcher")
+            .iter()
+            .any(|line| line.contains("is revoked"))
     });
 }
 
@@ -432,7 +435,7 @@ fn a_crl_setting_that_cannot_be_honoured_stops_the_start() {
             "applies to no listener",
         ),
     ] {
-        let refusal = mutual(&ca, trusted, &crls, &more).refusal();
-        assert!(refusal.contains(why) && refusal.contains(key), "{why}: {refusal}");
+        let rejection = mutual(&ca, trusted, &crls, &more).rejection();
+        assert!(rejection.contains(why) && rejection.contains(key), "{why}: {rejection}");
     }
 }

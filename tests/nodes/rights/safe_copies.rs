@@ -19,15 +19,15 @@ const CLUSTER: i8 = 4;
 async fn a_topic_that_the_user_cannot_see_is_neither_synced_nor_safe() {
     let node = guarded();
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
-    let topic_id = root.ask(&create("hidden", 1, 1), 7).await.topics[0].topic_id;
+    let topic_id = root.call(&create("hidden", 1, 1), 7).await.topics[0].topic_id;
     let request = SyncRequest { replicas: vec![SyncReplica { topic_id, ..Default::default() }] };
-    let error = || node.ask(&request, 0).error_code;
+    let error = || node.call(&request, 0).error_code;
     assert_eq!(error(), ErrorCode::ClusterAuthorizationFailed);
 
     root.allow("ANONYMOUS", CLUSTER, "kafka-cluster", DESCRIBE).await;
     eventually("the topic is denied", || error() == ErrorCode::TopicAuthorizationFailed);
-    let answer = tool(&node, "safe-to-stop 1 --allow-unavoidable");
-    assert_fails(answer, "topic hidden cannot be checked");
+    let response = tool(&node, "safe-to-stop 1 --allow-unavoidable");
+    assert_fails(response, "topic hidden cannot be checked");
 
     root.allow("ANONYMOUS", TOPIC, "hidden", DESCRIBE).await;
     eventually("it is allowed", || error() == ErrorCode::None);

@@ -41,7 +41,7 @@ async fn repeated_names_do_not_multiply_a_response() {
             resource_name: "t".to_owned(),
             configuration_keys: None,
         };
-        node.ask(
+        node.call(
             &DescribeConfigsRequest { resources: vec![resource; times], ..Default::default() },
             4,
         )
@@ -58,14 +58,14 @@ async fn repeated_names_do_not_multiply_a_response() {
 
     let names = vec!["g".to_owned(); 50_000];
     let groups =
-        node.ask(&DescribeGroupsRequest { groups: names.clone(), ..Default::default() }, 5);
+        node.call(&DescribeGroupsRequest { groups: names.clone(), ..Default::default() }, 5);
     assert_eq!(groups.groups[49_999].error_code, ErrorCode::InvalidRequest);
-    let txns = node.ask(&DescribeTransactionsRequest { transactional_ids: names }, 0);
+    let txns = node.call(&DescribeTransactionsRequest { transactional_ids: names }, 0);
     assert_eq!(txns.transaction_states[49_999].error_code, ErrorCode::InvalidRequest);
 
     let topic = MetadataRequestTopic { name: Some("t".to_owned()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic; 5000]), ..Default::default() };
-    assert_eq!(node.ask(&request, 12).topics.len(), 1);
+    assert_eq!(node.call(&request, 12).topics.len(), 1);
     let topic = OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0; 5000] };
     let request = OffsetFetchRequest {
         group_id: "g".to_owned(),
@@ -73,7 +73,7 @@ async fn repeated_names_do_not_multiply_a_response() {
         ..Default::default()
     };
     eventually("one offset is returned", || {
-        node.ask(&request, 7).topics.first().is_some_and(|t| t.partitions.len() == 1)
+        node.call(&request, 7).topics.first().is_some_and(|t| t.partitions.len() == 1)
     });
 }
 
@@ -82,9 +82,9 @@ fn the_budget_does_not_limit_a_description_of_all_topics() {
     let node = Node::alone("vltava.response.memory.max.bytes=1048576\n");
     let names: Vec<_> = (0..400).map(|n| format!("t{n}")).collect();
     let topics = names.iter().flat_map(|name| create(name, 1, 1).topics).collect();
-    node.ask(&CreateTopicsRequest { topics, ..create("", 1, 1) }, 7);
+    node.call(&CreateTopicsRequest { topics, ..create("", 1, 1) }, 7);
     let all = MetadataRequest { topics: None, ..Default::default() };
-    eventually("all topics exist", || node.ask(&all, 12).topics.len() == names.len());
+    eventually("all topics exist", || node.call(&all, 12).topics.len() == names.len());
     let resource = |name: &String| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: name.clone(),
@@ -92,7 +92,7 @@ fn the_budget_does_not_limit_a_description_of_all_topics() {
     };
     let resources = names.iter().chain(&names[..1]).map(resource).collect();
     let mut results =
-        node.ask(&DescribeConfigsRequest { resources, ..Default::default() }, 4).results;
+        node.call(&DescribeConfigsRequest { resources, ..Default::default() }, 4).results;
     assert_eq!(results.pop().unwrap().error_code, ErrorCode::InvalidRequest, "the budget is spent");
     assert!(results.iter().all(|r| r.error_code == ErrorCode::None && !r.configs.is_empty()));
 }
@@ -104,13 +104,13 @@ async fn undelete_and_metrics_keep_the_topics_of_others_private() {
     let (status, metrics) = browser.get("/metrics?detail=partition");
     assert!(status == 200 && !metrics.contains("orders"), "{metrics}");
 
-    let topic_id = root.ask(&create("bobs", 1, 1), 7).await.topics[0].topic_id;
+    let topic_id = root.call(&create("bobs", 1, 1), 7).await.topics[0].topic_id;
     let delete = DeleteTopicsRequest {
         topic_names: vec!["bobs".to_owned()],
         timeout_ms: 60_000,
         ..Default::default()
     };
-    assert_eq!(root.ask(&delete, 5).await.responses[0].error_code, ErrorCode::None);
+    assert_eq!(root.call(&delete, 5).await.responses[0].error_code, ErrorCode::None);
     root.allow("alice", 4, "kafka-cluster", ALTER).await;
     root.allow("alice", TOPIC, "hers", CREATE).await;
     let mut alice = Person::enter(&node, Login::plain("alice", "alice")).await.unwrap();
@@ -127,17 +127,17 @@ async fn undelete_and_metrics_keep_the_topics_of_others_private() {
         request(action::UNDELETE, topic_id, "hers"),
     ] {
         assert_eq!(
-            alice.ask(&denied, 0).await.error_code,
+            alice.call(&denied, 0).await.error_code,
             ErrorCode::TopicAuthorizationFailed,
             "{denied:?}"
         );
     }
-    assert_eq!(alice.ask(&ManageRequest::default(), 0).await.deleted[0].name, "<hidden>");
+    assert_eq!(alice.call(&ManageRequest::default(), 0).await.deleted[0].name, "<hidden>");
     for operation in [DESCRIBE, READ, DELETE] {
         root.allow("alice", TOPIC, "bobs", operation).await;
     }
-    assert_eq!(alice.ask(&ManageRequest::default(), 0).await.deleted[0].name, "bobs");
-    let purged = alice.ask(&request(action::PURGE, topic_id, "bobs"), 0).await;
+    assert_eq!(alice.call(&ManageRequest::default(), 0).await.deleted[0].name, "bobs");
+    let purged = alice.call(&request(action::PURGE, topic_id, "bobs"), 0).await;
     assert_eq!(purged.error_code, ErrorCode::None, "{purged:?}");
 }
 
@@ -154,8 +154,8 @@ fn credentials_in_a_store_url_are_rejected_and_not_shown() {
         let more =
             format!("vltava.remote.storage.url={url}\nvltava.remote.storage.endpoint={endpoint}");
         std::fs::write(node.config(), format!("{settings}\n{more}\n")).unwrap();
-        let refusal = node.refusal();
-        assert!(refusal.contains("credentials") && !refusal.contains("hunter2"), "{refusal}");
+        let rejection = node.rejection();
+        assert!(rejection.contains("credentials") && !rejection.contains("hunter2"), "{rejection}");
     }
 }
 
@@ -167,7 +167,7 @@ async fn enter(node: &Node, user: &str) -> Person {
 async fn deleting_an_absent_topic_reveals_that_only_with_describe() {
     let node = guarded();
     let mut root = enter(&node, "root").await;
-    root.ask(&create("present", 1, 1), 7).await;
+    root.call(&create("present", 1, 1), 7).await;
     for topic in ["present", "absent"] {
         root.allow("alice", 2, topic, DESCRIBE).await;
     }
@@ -178,7 +178,7 @@ async fn deleting_an_absent_topic_reveals_that_only_with_describe() {
         ("hidden", ErrorCode::TopicAuthorizationFailed),
     ] {
         let request = DeleteTopicsRequest { topic_names: vec![topic.into()], ..Default::default() };
-        assert_eq!(alice.ask(&request, 5).await.responses[0].error_code, code, "{topic}");
+        assert_eq!(alice.call(&request, 5).await.responses[0].error_code, code, "{topic}");
     }
 }
 
@@ -197,9 +197,9 @@ async fn a_token_is_described_to_its_requester_and_renewers() {
         renewers: vec![renewer],
         max_lifetime_ms: -1,
     };
-    let token = enter(&node, "alice").await.ask(&for_bob, 3).await;
+    let token = enter(&node, "alice").await.call(&for_bob, 3).await;
     let hidden =
-        root.ask(&CreateDelegationTokenRequest { renewers: Vec::new(), ..for_bob }, 3).await;
+        root.call(&CreateDelegationTokenRequest { renewers: Vec::new(), ..for_bob }, 3).await;
     assert_eq!([token.error_code, hidden.error_code], [ErrorCode::None; 2]);
     for user in ["alice", "node"] {
         let mut caller = enter(&node, user).await;
@@ -208,7 +208,7 @@ async fn a_token_is_described_to_its_requester_and_renewers() {
                 let (principal_type, principal_name) = ("User".into(), name.into());
                 vec![DescribeDelegationTokenOwner { principal_type, principal_name }]
             });
-            let shown = caller.ask(&DescribeDelegationTokenRequest { owners }, 3).await.tokens;
+            let shown = caller.call(&DescribeDelegationTokenRequest { owners }, 3).await.tokens;
             let ids: Vec<_> = shown.iter().map(|t| &t.token_id).collect();
             assert_eq!(ids, vec![&token.token_id; count], "{user} asks for {filter:?}");
         }

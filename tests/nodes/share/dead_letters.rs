@@ -100,7 +100,7 @@ async fn a_queue_that_may_not_be_one_holds_nothing_up() {
     }
     assert!(a.finds_nothing(topic).await);
 
-    // The cluster may be told otherwise while it runs.
+    // The cluster may be reconfigured while it runs.
     let keys = [
         ("errors.deadletterqueue.auto.create.topics.enable", Some("true")),
         ("errors.deadletterqueue.topic.name.prefix", Some("oth")),

@@ -1,5 +1,5 @@
-//! A share group through kills and a freeze of the leader: members accept, give back, turn away, forget and vanish,
-//! nodes are killed and come back, and the history checker has the last word (its point 11).
+//! A share group through kills and a freeze of the leader: members accept, release, reject, forget
+//! and vanish, nodes are killed and come back, and the history checker decides (its point 11).
 
 use std::{
     sync::{
@@ -30,7 +30,7 @@ const TOPIC: &str = "orders";
 const MEMBERS: u64 = 4;
 const KILLS: u64 = 3;
 const LOCK_MS: u64 = 1000;
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than the session of a broker and than members wait, so that another leads meanwhile.
 const FREEZE: Duration = Duration::from_secs(8);
 
@@ -76,14 +76,14 @@ impl World {
         self.phase.load(SeqCst) == phase
     }
 
-    /// The place of the leader, as some node tells.
+    /// The leader's index, as some node reports.
     async fn leader(&self) -> Option<usize> {
         let topic = MetadataRequestTopic { name: Some(TOPIC.to_owned()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
         for port in &self.ports {
-            let Ok(mut raw) = Raw::dial(*port, ANSWER).await else { continue };
-            let Ok(answer) = raw.try_ask(&request, 12).await else { continue };
-            let partition = answer.topics.first().and_then(|t| t.partitions.first());
+            let Ok(mut raw) = Raw::dial(*port, RESPONSE_TIMEOUT).await else { continue };
+            let Ok(response) = raw.try_call(&request, 12).await else { continue };
+            let partition = response.topics.first().and_then(|t| t.partitions.first());
             let leader = partition.and_then(|p| usize::try_from(p.leader_id - 1).ok());
             if leader.is_some() {
                 return leader;
@@ -93,7 +93,7 @@ impl World {
     }
 
     async fn dial_leader(&self) -> Option<Raw> {
-        Raw::dial(self.ports[self.leader().await?], ANSWER).await.ok()
+        Raw::dial(self.ports[self.leader().await?], RESPONSE_TIMEOUT).await.ok()
     }
 }
 
@@ -109,10 +109,10 @@ async fn write(world: Arc<World>) {
         let batch = Batch::of(5, 20, i64::try_from(n).unwrap());
         let request = ProduceRequest { timeout_ms: 3000, ..requests::produce(TOPIC, &batch, None) };
         let began = world.now();
-        let answer = connection.try_ask(&request, 12).await.ok();
+        let response = connection.try_call(&request, 12).await.ok();
         let ended = world.now();
-        let answer = answer.map(|mut a| a.responses.remove(0).partition_responses.remove(0));
-        let base = answer.filter(|a| a.error_code == ErrorCode::None).map(|a| a.base_offset);
+        let response = response.map(|mut a| a.responses.remove(0).partition_responses.remove(0));
+        let base = response.filter(|a| a.error_code == ErrorCode::None).map(|a| a.base_offset);
         for at in 0..5_u64 {
             let outcome = match base {
                 Some(base) => format!(r#""ok":{}"#, base + i64::try_from(at).unwrap()),
@@ -131,7 +131,7 @@ async fn write(world: Arc<World>) {
     }
 }
 
-/// Records of one answer: first, last.
+/// Records of one response: first, last.
 type Given = Vec<(i64, i64)>;
 
 /// One life of a member: a connection and a share session.
@@ -143,7 +143,7 @@ struct Life<'a> {
 }
 
 impl Life<'_> {
-    /// Why it ended is told by the last request: from then on it may have lost what it had.
+    /// The last request shows why it ended: from then on it may have lost what it had.
     fn left(&self, t: u64) {
         let name = &self.name;
         self.world.event(format!(r#"{{"left":{{"group":"{GROUP}","m":"{name}","t":{t}}}}}"#));
@@ -168,18 +168,18 @@ impl Life<'_> {
         let (world, name) = (self.world, &self.name);
         let head = format!(r#""group":"{GROUP}","m":"{name}","tp":["{TOPIC}",0]"#);
         let began = world.now();
-        let answer = self.raw.try_ask(&request, 2).await.ok();
+        let response = self.raw.try_call(&request, 2).await.ok();
         let ended = world.now();
-        let Some(answer) = answer else {
-            // A broken connection: the node is dead. Silence: it may still do what it was asked for.
+        let Some(response) = response else {
+            // A broken connection: the node is dead. Silence: it may still execute the request.
             let waited = Duration::from_micros(ended - began);
-            let until = ended + if waited < ANSWER { 0 } else { 60_000_000 };
+            let until = ended + if waited < RESPONSE_TIMEOUT { 0 } else { 60_000_000 };
             world.event(format!(r#"{{"unheard":{{{head},"t":[{began},{until}]}}}}"#));
             self.left(began);
             return None;
         };
-        let lock = answer.acquisition_lock_timeout_ms;
-        let parts: Vec<_> = answer.responses.into_iter().flat_map(|t| t.partitions).collect();
+        let lock = response.acquisition_lock_timeout_ms;
+        let parts: Vec<_> = response.responses.into_iter().flat_map(|t| t.partitions).collect();
         let mut given = Given::new();
         for a in parts.iter().flat_map(|p| &p.acquired_records) {
             let (first, last, n) = (a.first_offset, a.last_offset, a.delivery_count);
@@ -190,7 +190,7 @@ impl Life<'_> {
             given.push((first, last));
         }
         let none = ErrorCode::None;
-        if answer.error_code != none || parts.iter().any(|p| p.error_code != none) {
+        if response.error_code != none || parts.iter().any(|p| p.error_code != none) {
             self.left(began);
             return None;
         }
@@ -216,9 +216,9 @@ impl Life<'_> {
         };
         self.epoch += 1;
         let began = self.world.now();
-        let answer = self.raw.try_ask(&request, 2).await.ok();
+        let response = self.raw.try_call(&request, 2).await.ok();
         let ended = self.world.now();
-        let code = answer.map(|a| match a.error_code {
+        let code = response.map(|a| match a.error_code {
             ErrorCode::None => a.responses[0].partitions[0].error_code,
             code => code,
         });

@@ -27,7 +27,7 @@ use vltava_app::{
 };
 
 use super::{GROUP, append, append_as, make_shared};
-use crate::harness::{Cluster, Node, PATIENCE, Raw, requests};
+use crate::harness::{Cluster, Node, Raw, WAIT_TIMEOUT, requests};
 
 pub(super) const ACCEPT: i8 = 1;
 pub(super) const RELEASE: i8 = 2;
@@ -41,14 +41,14 @@ pub(super) struct Member {
 }
 
 /// First and last offset, and how often they were handed out.
-type Got = Vec<(i64, i64, i16)>;
+type AcquiredRanges = Vec<(i64, i64, i16)>;
 
-fn got(data: &SharePartitionData) -> Got {
+fn acquired_ranges(data: &SharePartitionData) -> AcquiredRanges {
     let one = data.acquired_records.iter();
     one.map(|a| (a.first_offset, a.last_offset, a.delivery_count)).collect()
 }
 
-fn said(acks: &[(i64, i64, &[i8])]) -> Vec<AcknowledgementBatch> {
+fn ack_batches(acks: &[(i64, i64, &[i8])]) -> Vec<AcknowledgementBatch> {
     let one = |&(first_offset, last_offset, types): &(i64, i64, &[i8])| AcknowledgementBatch {
         first_offset,
         last_offset,
@@ -63,7 +63,8 @@ impl Member {
     }
 
     fn request(&mut self, topic: Uuid, acks: &[(i64, i64, &[i8])]) -> ShareFetchRequest {
-        let p = ShareFetchPartition { partition_index: 0, acknowledgement_batches: said(acks) };
+        let p =
+            ShareFetchPartition { partition_index: 0, acknowledgement_batches: ack_batches(acks) };
         let topics = vec![ShareFetchTopic { topic_id: topic, partitions: vec![p] }];
         let share_session_epoch = self.epoch;
         self.epoch += 1;
@@ -81,13 +82,13 @@ impl Member {
     }
 
     /// Acquires up to `max` records, and waits for them.
-    pub(super) async fn fetch(&mut self, topic: Uuid, max: i32) -> Got {
+    pub(super) async fn fetch(&mut self, topic: Uuid, max: i32) -> AcquiredRanges {
         let request = ShareFetchRequest { max_records: max, ..self.request(topic, &[]) };
-        let answer = self.raw.ask(&request, 2).await;
-        assert_eq!(answer.error_code, ErrorCode::None);
-        let data = only(&answer);
+        let response = self.raw.call(&request, 2).await;
+        assert_eq!(response.error_code, ErrorCode::None);
+        let data = only(&response);
         assert_eq!((data.error_code, data.acknowledge_error_code), Default::default());
-        got(data)
+        acquired_ranges(data)
     }
 
     /// Acquires records until it has the one at `last`; gives their offsets.
@@ -102,14 +103,15 @@ impl Member {
     /// Whether there is nothing to acquire now.
     pub(super) async fn finds_nothing(&mut self, topic: Uuid) -> bool {
         let request = ShareFetchRequest { max_wait_ms: 100, ..self.request(topic, &[]) };
-        let answer = self.raw.ask(&request, 2).await;
-        assert_eq!(answer.error_code, ErrorCode::None);
-        answer.responses.iter().flat_map(|t| &t.partitions).all(|p| p.acquired_records.is_empty())
+        let response = self.raw.call(&request, 2).await;
+        assert_eq!(response.error_code, ErrorCode::None);
+        response.responses.iter().flat_map(|t| &t.partitions).all(|p| p.acquired_records.is_empty())
     }
 
     /// Says what became of records, outside of a fetch.
     pub(super) async fn say(&mut self, topic: Uuid, acks: &[(i64, i64, &[i8])]) -> ErrorCode {
-        let p = AcknowledgePartition { partition_index: 0, acknowledgement_batches: said(acks) };
+        let p =
+            AcknowledgePartition { partition_index: 0, acknowledgement_batches: ack_batches(acks) };
         let topics = vec![AcknowledgeTopic { topic_id: topic, partitions: vec![p] }];
         let request = ShareAcknowledgeRequest {
             group_id: Some(GROUP.to_owned()),
@@ -118,18 +120,18 @@ impl Member {
             is_renew_ack: acks.iter().any(|(.., types)| types.contains(&RENEW)),
             topics,
         };
-        let answer = self.raw.ask(&request, 2).await;
-        if answer.error_code != ErrorCode::None {
-            return answer.error_code;
+        let response = self.raw.call(&request, 2).await;
+        if response.error_code != ErrorCode::None {
+            return response.error_code;
         }
         self.epoch += 1;
-        answer.responses[0].partitions[0].error_code
+        response.responses[0].partitions[0].error_code
     }
 }
 
-fn only(answer: &ShareFetchResponse) -> &SharePartitionData {
-    let [topic] = &answer.responses[..] else { panic!("{answer:?}") };
-    let [partition] = &topic.partitions[..] else { panic!("{answer:?}") };
+fn only(response: &ShareFetchResponse) -> &SharePartitionData {
+    let [topic] = &response.responses[..] else { panic!("{response:?}") };
+    let [partition] = &topic.partitions[..] else { panic!("{response:?}") };
     partition
 }
 
@@ -142,10 +144,10 @@ async fn members_share_records_and_what_they_say_outlives_the_node() {
         append(&mut a.raw, "orders", Batch::of(10, 20, n)).await;
     }
     let request = ShareFetchRequest { max_records: 10, ..a.request(topic, &[]) };
-    let answer = a.raw.ask(&request, 2).await;
-    let data = only(&answer);
-    assert_eq!(got(data), [(0, 9, 1)]);
-    assert_eq!(answer.acquisition_lock_timeout_ms, 30_000);
+    let response = a.raw.call(&request, 2).await;
+    let data = only(&response);
+    assert_eq!(acquired_ranges(data), [(0, 9, 1)]);
+    assert_eq!(response.acquisition_lock_timeout_ms, 30_000);
     let bytes = data.records.bytes().unwrap();
     assert_eq!(bytes.len(), Batch::of(10, 20, 0).bytes().len(), "one batch of the three");
     assert_eq!(b.fetch(topic, 15).await, [(10, 29, 1)]);
@@ -155,9 +157,9 @@ async fn members_share_records_and_what_they_say_outlives_the_node() {
     assert_eq!(a.say(topic, &[(0, 9, &types)]).await, ErrorCode::None);
     assert_eq!(a.say(topic, &[(0, 9, &types)]).await, ErrorCode::InvalidRecordState);
     let request = b.request(topic, &[(10, 19, &[ACCEPT]), (25, 29, &[RELEASE])]);
-    let answer = b.raw.ask(&request, 2).await;
-    assert_eq!(only(&answer).acknowledge_error_code, ErrorCode::None);
-    let mut again = got(only(&answer));
+    let response = b.raw.call(&request, 2).await;
+    assert_eq!(only(&response).acknowledge_error_code, ErrorCode::None);
+    let mut again = acquired_ranges(only(&response));
     // The fetch may have found one before the other was written.
     while again.iter().map(|(from, to, _)| to - from + 1).sum::<i64>() < 6 {
         again.extend(b.fetch(topic, 100).await);
@@ -165,7 +167,7 @@ async fn members_share_records_and_what_they_say_outlives_the_node() {
     assert_eq!(again, [(2, 2, 2), (25, 29, 2)]);
     assert_eq!(b.say(topic, &[(2, 2, &[ACCEPT]), (20, 24, &[ACCEPT])]).await, ErrorCode::None);
 
-    // What was not said anything of is handed out anew.
+    // Unacknowledged records are redelivered.
     node.kill_and_restart();
     let mut c = Member::of(&node, "c").await;
     assert_eq!(c.fetch(topic, 100).await, [(25, 29, 2)]);
@@ -188,11 +190,11 @@ async fn a_share_partition_moves_with_its_leader() {
     let other = (leader + 1) % 3;
     let mut b = Member::of(&nodes[other], "b").await;
     let request = b.request(topic, &[]);
-    let answer = b.raw.ask(&request, 2).await;
-    let data = only(&answer);
+    let response = b.raw.call(&request, 2).await;
+    let data = only(&response);
     assert_eq!(data.error_code, ErrorCode::NotLeaderOrFollower);
     assert_eq!(data.current_leader.leader_id, i32::try_from(leader).unwrap() + 1);
-    assert_eq!(answer.node_endpoints[0].port, i32::from(nodes[leader].port));
+    assert_eq!(response.node_endpoints[0].port, i32::from(nodes[leader].port));
 
     nodes[leader].kill();
     let next = super::leader(&mut b.raw, "orders", Some(leader)).await;
@@ -200,11 +202,11 @@ async fn a_share_partition_moves_with_its_leader() {
     let (start, mut seen) = (Instant::now(), Vec::new());
     while seen.iter().map(|(from, to, _): &(i64, i64, _)| to - from + 1).sum::<i64>() < 10 {
         let request = ShareFetchRequest { max_wait_ms: 500, ..c.request(topic, &[]) };
-        let answer = c.raw.ask(&request, 2).await;
-        assert_eq!(answer.error_code, ErrorCode::None);
-        let parts = answer.responses.iter().flat_map(|t| &t.partitions);
-        seen.extend(parts.flat_map(got));
-        assert!(start.elapsed() < PATIENCE, "{answer:?}");
+        let response = c.raw.call(&request, 2).await;
+        assert_eq!(response.error_code, ErrorCode::None);
+        let parts = response.responses.iter().flat_map(|t| &t.partitions);
+        seen.extend(parts.flat_map(acquired_ranges));
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{response:?}");
     }
     assert_eq!(seen, [(10, 14, 2), (15, 19, 1)], "what was not said anything of counts anew");
 }
@@ -231,11 +233,11 @@ async fn a_fetch_waits_for_records_new_ones_or_such_as_come_back() {
     let mut c = Member::of(&node, "c").await;
     let leaving =
         ShareFetchRequest { share_session_epoch: -1, ..b.request(topic, &[(0, 1, &[1])]) };
-    let (third, answer) = tokio::join!(c.fetch(topic, 10), async {
+    let (third, response) = tokio::join!(c.fetch(topic, 10), async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        b.raw.ask(&leaving, 1).await
+        b.raw.call(&leaving, 1).await
     });
-    assert_eq!(only(&answer).acknowledge_error_code, ErrorCode::None);
+    assert_eq!(only(&response).acknowledge_error_code, ErrorCode::None);
     assert_eq!(third, [(2, 4, 3)]);
 }
 
@@ -257,8 +259,8 @@ async fn records_that_are_only_on_disk_and_such_as_are_few_are_handed_out_too() 
     }
     append(&mut a.raw, "orders", Batch::of(5, 9, 0)).await;
     let patient = ShareFetchRequest { min_bytes: 1 << 20, ..a.request(topic, &[]) };
-    let answer = a.raw.ask(&ShareFetchRequest { max_wait_ms: 0, ..patient }, 2).await;
-    assert_eq!(got(only(&answer)), [(1000, 1004, 1)], "the time is over at once");
+    let response = a.raw.call(&ShareFetchRequest { max_wait_ms: 0, ..patient }, 2).await;
+    assert_eq!(acquired_ranges(only(&response)), [(1000, 1004, 1)], "the time is over at once");
 }
 
 #[tokio::test]
@@ -268,7 +270,7 @@ async fn sessions_and_requests_are_checked() {
     let topic = make_shared(&mut a.raw, "orders", 1).await;
     append(&mut a.raw, "orders", Batch::of(4, 9, 0)).await;
     let fails = async |m: &mut Member, request: &ShareFetchRequest, code| {
-        assert_eq!(m.raw.ask(request, 2).await.error_code, code, "{request:?}");
+        assert_eq!(m.raw.call(request, 2).await.error_code, code, "{request:?}");
     };
     let first = a.request(topic, &[]);
     let not_found = ErrorCode::ShareSessionNotFound;
@@ -288,7 +290,7 @@ async fn sessions_and_requests_are_checked() {
     ] {
         fails(&mut a, &bad, code).await;
     }
-    assert_eq!(got(only(&a.raw.ask(&first, 2).await)), [(0, 3, 1)]);
+    assert_eq!(acquired_ranges(only(&a.raw.call(&first, 2).await)), [(0, 3, 1)]);
     let wrong = ShareFetchRequest { share_session_epoch: 5, ..first.clone() };
     fails(&mut a, &wrong, ErrorCode::InvalidShareSessionEpoch).await;
 
@@ -325,15 +327,15 @@ async fn sessions_and_requests_are_checked() {
         }],
         timeout_ms: 30_000,
     };
-    a.raw.ask(&cut, 2).await;
+    a.raw.call(&cut, 2).await;
     let fetched = a.fetch(topic, 10).await;
     assert_eq!(fetched, [(7, 9, 1)]);
     let gone = DeleteTopicState { name: Some("orders".to_owned()), ..Default::default() };
     let delete =
         DeleteTopicsRequest { topics: vec![gone], timeout_ms: 30_000, ..Default::default() };
-    a.raw.ask(&delete, 6).await;
+    a.raw.call(&delete, 6).await;
     let request = a.request(topic, &[]);
-    assert_eq!(only(&a.raw.ask(&request, 2).await).error_code, ErrorCode::UnknownTopicId);
+    assert_eq!(only(&a.raw.call(&request, 2).await).error_code, ErrorCode::UnknownTopicId);
 }
 
 #[tokio::test]
@@ -382,7 +384,7 @@ async fn groups_that_read_committed_get_nothing_of_aborted_transactions() {
             producer_epoch,
             committed: commits,
         };
-        assert_eq!(a.raw.ask(&end, 4).await.error_code, ErrorCode::None);
+        assert_eq!(a.raw.call(&end, 4).await.error_code, ErrorCode::None);
         // Done once the marker is in the log.
         init(&mut a.raw, &id).await;
     }
@@ -404,11 +406,11 @@ async fn init(raw: &mut Raw, id: &str) -> InitProducerIdResponse {
     };
     let start = Instant::now();
     loop {
-        let answer = raw.ask(&request, 4).await;
-        if answer.error_code == ErrorCode::None {
-            return answer;
+        let response = raw.call(&request, 4).await;
+        if response.error_code == ErrorCode::None {
+            return response;
         }
-        assert!(start.elapsed() < PATIENCE, "{answer:?}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{response:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -431,9 +433,9 @@ async fn a_corrupt_batch_is_an_error_and_is_not_acquired() {
     // More often than the delivery count limit.
     for _ in 0..7 {
         let request = a.request(topic, &[]);
-        let answer = a.raw.ask(&request, 2).await;
+        let response = a.raw.call(&request, 2).await;
         assert_eq!(
-            (only(&answer).error_code, got(only(&answer))),
+            (only(&response).error_code, acquired_ranges(only(&response))),
             (ErrorCode::CorruptMessage, vec![])
         );
     }
@@ -450,11 +452,11 @@ async fn reset(raw: &mut Raw, start_offset: i64) {
     let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
     let start = Instant::now();
     loop {
-        let answer = raw.ask(&request, 0).await;
-        if answer.error_code == ErrorCode::None {
-            return assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::None);
+        let response = raw.call(&request, 0).await;
+        if response.error_code == ErrorCode::None {
+            return assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::None);
         }
-        assert!(start.elapsed() < PATIENCE, "{answer:?}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{response:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -22,14 +22,14 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, PATIENCE, Raw, requests};
+use crate::harness::{Cluster, Raw, WAIT_TIMEOUT, requests};
 
 const NONE: ErrorCode = ErrorCode::None;
 
 /// Assigns at once.
 const EAGER: &str = "group.share.assignment.interval.ms=0\n";
 
-/// What members and administrators of group `g` ask.
+/// Requests of group `g`'s members and administrators.
 impl Cluster {
     /// The port of the group's coordinator.
     async fn coordinator(&self, group: &str) -> u16 {
@@ -37,8 +37,8 @@ impl Cluster {
         let start = Instant::now();
         loop {
             for node in &self.nodes {
-                let answer = ask(node.port, 6, &request).await;
-                if let Some(found) = answer.and_then(|a| a.coordinators.into_iter().next())
+                let response = call_once(node.port, 6, &request).await;
+                if let Some(found) = response.and_then(|a| a.coordinators.into_iter().next())
                     && found.error_code == NONE
                     && self.nodes.iter().any(|n| i32::from(n.port) == found.port)
                 {
@@ -61,10 +61,10 @@ impl Cluster {
         let start = Instant::now();
         loop {
             let port = self.coordinator("g").await;
-            if let Some(answer) = ask(port, 1, &request).await
-                && !answer.error_code.is_retriable()
+            if let Some(response) = call_once(port, 1, &request).await
+                && !response.error_code.is_retriable()
             {
-                return answer;
+                return response;
             }
             pause(start, "a heartbeat").await;
         }
@@ -75,10 +75,10 @@ impl Cluster {
         let start = Instant::now();
         loop {
             for member in &mut *members {
-                let answer = self.beat(member.id, member.epoch).await;
-                assert_eq!(answer.error_code, NONE, "{:?}", answer.error_message);
-                member.epoch = answer.member_epoch;
-                if let Some(assignment) = answer.assignment {
+                let response = self.beat(member.id, member.epoch).await;
+                assert_eq!(response.error_code, NONE, "{:?}", response.error_message);
+                member.epoch = response.member_epoch;
+                if let Some(assignment) = response.assignment {
                     let topics = assignment.topic_partitions.into_iter();
                     member.has = topics.flat_map(|t| t.partitions).collect();
                 }
@@ -96,8 +96,8 @@ impl Cluster {
         let start = Instant::now();
         loop {
             let port = self.coordinator("g").await;
-            let answer = ask(port, 1, &request).await;
-            match answer.and_then(|a| a.groups.into_iter().next()) {
+            let response = call_once(port, 1, &request).await;
+            match response.and_then(|a| a.groups.into_iter().next()) {
                 Some(group) if !group.error_code.is_retriable() => return group,
                 _ => pause(start, "a description").await,
             }
@@ -108,9 +108,9 @@ impl Cluster {
     async fn offsets(&self) -> Vec<(i32, i64, i64)> {
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-        let answer = ask(self.coordinator("g").await, 1, &request).await.unwrap();
-        assert_eq!(answer.groups[0].error_code, NONE);
-        let topics = answer.groups[0].topics.iter();
+        let response = call_once(self.coordinator("g").await, 1, &request).await.unwrap();
+        assert_eq!(response.groups[0].error_code, NONE);
+        let topics = response.groups[0].topics.iter();
         let partitions = topics.flat_map(|t| &t.partitions);
         partitions
             .map(|p| {
@@ -132,17 +132,17 @@ impl Cluster {
             partitions: partitions.collect(),
         };
         let request = AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: vec![topic] };
-        let answer = ask(self.coordinator("g").await, 0, &request).await.unwrap();
-        match answer.error_code {
-            NONE => answer.responses[0].partitions.iter().map(|p| p.error_code).collect(),
+        let response = call_once(self.coordinator("g").await, 0, &request).await.unwrap();
+        match response.error_code {
+            NONE => response.responses[0].partitions.iter().map(|p| p.error_code).collect(),
             error => vec![error],
         }
     }
 
     async fn delete_group(&self) -> ErrorCode {
         let request = DeleteGroupsRequest { groups_names: vec!["g".into()] };
-        let answer = ask(self.coordinator("g").await, 2, &request).await.unwrap();
-        answer.results[0].error_code
+        let response = call_once(self.coordinator("g").await, 2, &request).await.unwrap();
+        response.results[0].error_code
     }
 }
 
@@ -159,14 +159,14 @@ impl Member {
 }
 
 async fn pause(start: Instant, what: &str) {
-    assert!(start.elapsed() < PATIENCE, "{what}: not in time");
+    assert!(start.elapsed() < WAIT_TIMEOUT, "{what}: not in time");
     sleep(Duration::from_millis(20)).await;
 }
 
-/// One request over a connection of its own; nothing if the node does not answer.
-async fn ask<R: Request>(port: u16, version: i16, request: &R) -> Option<R::Response> {
+/// One request over a connection of its own; nothing if the node does not respond.
+async fn call_once<R: Request>(port: u16, version: i16, request: &R) -> Option<R::Response> {
     let mut raw = Raw::dial(port, Duration::from_secs(20)).await.ok()?;
-    raw.try_ask(request, version).await.ok()
+    raw.try_call(request, version).await.ok()
 }
 
 #[tokio::test]
@@ -181,7 +181,7 @@ async fn members_share_partitions_and_administrators_see_and_move_offsets() {
     assert_eq!(shown.members.len(), 2);
     assert_eq!(shown.members[0].assignment.topic_partitions[0].topic_name, "t");
     let list = ListGroupsRequest { types_filter: vec!["share".into()], ..Default::default() };
-    let listed = ask(cluster.coordinator("g").await, 5, &list).await.unwrap();
+    let listed = call_once(cluster.coordinator("g").await, 5, &list).await.unwrap();
     let listed: Vec<_> = listed.groups.iter().map(|g| (&*g.group_id, &*g.protocol_type)).collect();
     assert_eq!(listed, [("g", "share")]);
     let unread: Vec<_> = (0..3).map(|p| (p, -1, -1)).collect();
@@ -215,13 +215,13 @@ async fn members_share_partitions_and_administrators_see_and_move_offsets() {
     let topics =
         ["t", "u"].map(|name| DeleteShareGroupOffsetsRequestTopic { topic_name: name.into() });
     let request = DeleteShareGroupOffsetsRequest { group_id: "g".into(), topics: topics.to_vec() };
-    let answer = ask(cluster.coordinator("g").await, 0, &request).await.unwrap();
-    let codes: Vec<_> = answer.responses.iter().map(|t| (&*t.topic_name, t.error_code)).collect();
-    assert_eq!((answer.error_code, codes), (NONE, vec![("t", NONE), ("u", unknown)]));
-    assert_ne!(answer.responses[0].topic_id, Uuid::default());
+    let response = call_once(cluster.coordinator("g").await, 0, &request).await.unwrap();
+    let codes: Vec<_> = response.responses.iter().map(|t| (&*t.topic_name, t.error_code)).collect();
+    assert_eq!((response.error_code, codes), (NONE, vec![("t", NONE), ("u", unknown)]));
+    assert_ne!(response.responses[0].topic_id, Uuid::default());
     assert_eq!(cluster.offsets().await, []);
 
-    // It begins anew, and is gone for good once it is deleted.
+    // It starts over, and is gone for good once it is deleted.
     let mut member = [Member::new("c")];
     cluster.until(&mut member, &[3]).await;
     assert_eq!(cluster.beat("c", -1).await.error_code, NONE);

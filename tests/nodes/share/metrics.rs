@@ -15,7 +15,7 @@ use super::{
     GROUP, append,
     fetch::{ACCEPT, Member, REJECT, RELEASE},
 };
-use crate::harness::{Node, PATIENCE, eventually, requests::create};
+use crate::harness::{Node, WAIT_TIMEOUT, eventually, requests::create};
 
 const PARTITION: &str = r#"{group="g",topic="orders",partition="0"}"#;
 
@@ -45,12 +45,12 @@ async fn a_share_group_is_measured_with_and_without_members() {
     let (reset, start) =
         (AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics }, Instant::now());
     loop {
-        let done = member.raw.ask(&reset, 0).await;
+        let done = member.raw.call(&reset, 0).await;
         let mut codes = done.responses.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
         if (done.error_code, codes.next()) == (ErrorCode::None, Some(ErrorCode::None)) {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "{done:?}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{done:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let lag = |records: i64| format!("vltava_sharegroup_lag{PARTITION} {records}");

@@ -21,7 +21,7 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{PATIENCE, Raw, requests};
+use crate::harness::{Raw, WAIT_TIMEOUT, requests};
 
 const GROUP: &str = "g";
 
@@ -36,12 +36,12 @@ async fn make_shared(raw: &mut Raw, name: &str, replicas: i16) -> Uuid {
     loop {
         let coordinator = raw.coordinator(2, &format!("{GROUP}:{topic_id}:0")).await;
         let port = u16::try_from(coordinator.port).unwrap();
-        let mut coordinator = Raw::dial(port, PATIENCE).await.unwrap();
-        let done = coordinator.ask(&request, 0).await.results.remove(0).partitions.remove(0);
+        let mut coordinator = Raw::dial(port, WAIT_TIMEOUT).await.unwrap();
+        let done = coordinator.call(&request, 0).await.results.remove(0).partitions.remove(0);
         if done.error_code == ErrorCode::None {
             return topic_id;
         }
-        assert!(start.elapsed() < PATIENCE, "{done:?}");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "{done:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -52,12 +52,12 @@ async fn leader(raw: &mut Raw, topic: &str, not: Option<usize>) -> usize {
     let request = MetadataRequest { topics: Some(vec![named]), ..Default::default() };
     let start = Instant::now();
     loop {
-        let answer = raw.ask(&request, 12).await;
-        let partition = answer.topics[0].partitions.first();
+        let response = raw.call(&request, 12).await;
+        let partition = response.topics[0].partitions.first();
         let leader = partition.and_then(|p| usize::try_from(p.leader_id - 1).ok());
         match leader.filter(|l| Some(*l) != not) {
             Some(leader) => return leader,
-            None => assert!(start.elapsed() < PATIENCE, "{answer:?}"),
+            None => assert!(start.elapsed() < WAIT_TIMEOUT, "{response:?}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -68,6 +68,6 @@ pub(crate) async fn append(raw: &mut Raw, topic: &str, batch: Batch) {
 }
 
 async fn append_as(raw: &mut Raw, topic: &str, batch: Batch, id: Option<&str>) {
-    let done = raw.ask(&requests::produce(topic, &batch, id), 12).await;
+    let done = raw.call(&requests::produce(topic, &batch, id), 12).await;
     assert_eq!(done.responses[0].partition_responses[0].error_code, ErrorCode::None);
 }

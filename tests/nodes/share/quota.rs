@@ -1,4 +1,4 @@
-//! Share consumers are held to `consumer_byte_rate`.
+//! `consumer_byte_rate` throttles share consumers.
 
 use vltava_app::{
     base::ErrorCode,
@@ -26,7 +26,7 @@ async fn a_share_fetch_is_capped_and_throttled() {
         entries: vec![QuotaAlteration { entity, ops }],
         validate_only: false,
     };
-    assert_eq!(raw.ask(&quota, 1).await.entries[0].error_code, ErrorCode::None);
+    assert_eq!(raw.call(&quota, 1).await.entries[0].error_code, ErrorCode::None);
     let request = ShareFetchRequest {
         group_id: Some(GROUP.to_owned()),
         member_id: Some("m".to_owned()),
@@ -40,12 +40,12 @@ async fn a_share_fetch_is_capped_and_throttled() {
         }],
         ..Default::default()
     };
-    let answer = raw.ask(&request, 2).await;
-    let bytes = answer.responses[0].partitions[0].records.len();
+    let response = raw.call(&request, 2).await;
+    let bytes = response.responses[0].partitions[0].records.len();
     assert!((50_000..100_000).contains(&bytes), "one batch, not {bytes} bytes");
-    assert!(answer.throttle_time_ms >= 30_000, "{}", answer.throttle_time_ms);
+    assert!(response.throttle_time_ms >= 30_000, "{}", response.throttle_time_ms);
 
     let other = ShareFetchRequest { member_id: Some("n".to_owned()), ..request };
-    let answer = Raw::connect(&node).await.ask(&other, 2).await;
-    assert!(answer.responses.is_empty() && answer.throttle_time_ms > 0, "{answer:?}");
+    let response = Raw::connect(&node).await.call(&other, 2).await;
+    assert!(response.responses.is_empty() && response.throttle_time_ms > 0, "{response:?}");
 }

@@ -37,16 +37,16 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, PATIENCE, Raw, requests};
+use crate::harness::{Cluster, Raw, WAIT_TIMEOUT, requests};
 
 const STATE_TOPIC: &str = "__share_group_state";
 
-/// What brokers ask a coordinator.
+/// Broker requests to a coordinator.
 impl Raw {
     async fn metadata(&mut self, topic: &str) -> MetadataResponse {
         let named = MetadataRequestTopic { name: Some(topic.to_owned()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![named]), ..Default::default() };
-        self.ask(&request, 12).await
+        self.call(&request, 12).await
     }
 
     async fn initialize(&mut self, key: &ShareKey, state_epoch: i32, start: i64) -> ErrorCode {
@@ -55,9 +55,9 @@ impl Raw {
         let topic = InitializeStateData { topic_id: key.topic, partitions: vec![p] };
         let group_id = key.group.to_string();
         let request = InitializeShareGroupStateRequest { group_id, topics: vec![topic] };
-        let answer = self.ask(&request, 0).await;
-        assert_eq!(answer.results[0].topic_id, key.topic);
-        answer.results[0].partitions[0].error_code
+        let response = self.call(&request, 0).await;
+        assert_eq!(response.results[0].topic_id, key.topic);
+        response.results[0].partitions[0].error_code
     }
 
     async fn write(&mut self, key: &ShareKey, write: &ShareWrite) -> ErrorCode {
@@ -78,7 +78,7 @@ impl Raw {
         let topic = WriteStateData { topic_id: key.topic, partitions: vec![p] };
         let group_id = key.group.to_string();
         let request = WriteShareGroupStateRequest { group_id, topics: vec![topic] };
-        self.ask(&request, 1).await.results[0].partitions[0].error_code
+        self.call(&request, 1).await.results[0].partitions[0].error_code
     }
 
     async fn read(&mut self, key: &ShareKey, leader_epoch: i32) -> ReadStatePartitionResult {
@@ -86,7 +86,7 @@ impl Raw {
             group_id: key.group.to_string(),
             topics: who(key, leader_epoch),
         };
-        self.ask(&request, 0).await.results[0].partitions.remove(0)
+        self.call(&request, 0).await.results[0].partitions.remove(0)
     }
 
     /// Reads as soon as the coordinator has loaded.
@@ -100,7 +100,7 @@ impl Raw {
             ) {
                 return read;
             }
-            assert!(start.elapsed() < PATIENCE, "{read:?}");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "{read:?}");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -109,7 +109,7 @@ impl Raw {
     async fn summary(&mut self, key: &ShareKey) -> (i32, i32, i64, i32) {
         let group_id = key.group.to_string();
         let request = ReadShareGroupStateSummaryRequest { group_id, topics: who(key, -1) };
-        let p = self.ask(&request, 1).await.results[0].partitions.remove(0);
+        let p = self.call(&request, 1).await.results[0].partitions.remove(0);
         assert_eq!(p.error_code, ErrorCode::None);
         (p.state_epoch, p.leader_epoch, p.start_offset, p.delivery_complete_count)
     }
@@ -119,7 +119,7 @@ impl Raw {
         let topic = DeleteStateData { topic_id: key.topic, partitions: vec![p] };
         let group_id = key.group.to_string();
         let request = DeleteShareGroupStateRequest { group_id, topics: vec![topic] };
-        self.ask(&request, 0).await.results[0].partitions[0].error_code
+        self.call(&request, 0).await.results[0].partitions[0].error_code
     }
 
     /// The first offset that a partition still has.
@@ -132,9 +132,9 @@ impl Raw {
         let topic = ListOffsetsTopic { name: topic.to_owned(), partitions: vec![p] };
         let request =
             ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-        let answer = self.ask(&request, 7).await;
-        assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::None);
-        answer.topics[0].partitions[0].offset
+        let response = self.call(&request, 7).await;
+        assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::None);
+        response.topics[0].partitions[0].offset
     }
 }
 
@@ -180,7 +180,7 @@ async fn state_is_kept_through_kill_9_snapshots_and_pruning() {
 
     // Who keeps it.
     for (key, version) in [(&*text, 5), ("a:group:1", 6)] {
-        let found = raw.ask(&requests::find(2, key), version).await.coordinators.remove(0);
+        let found = raw.call(&requests::find(2, key), version).await.coordinators.remove(0);
         assert_eq!(found.error_code, ErrorCode::InvalidRequest, "{key} {version}");
     }
     assert_eq!(raw.coordinator(2, &text).await.node_id, 1);
@@ -197,7 +197,7 @@ async fn state_is_kept_through_kill_9_snapshots_and_pruning() {
     raw.read_loaded(&nowhere).await;
     assert_eq!(raw.initialize(&nowhere, 1, -1).await, unknown);
     let unasked = ReadShareGroupStateRequest { group_id: String::new(), topics: who(&key, -1) };
-    assert_eq!(raw.ask(&unasked, 0).await.results, []);
+    assert_eq!(raw.call(&unasked, 0).await.results, []);
 
     // Set, read by a leader, changed.
     assert_eq!(raw.initialize(&key, 1, -1).await, ErrorCode::None);
@@ -233,7 +233,7 @@ async fn state_is_kept_through_kill_9_snapshots_and_pruning() {
     let place = key.state_partition(3);
     let start = Instant::now();
     while raw.log_start(STATE_TOPIC, place).await == 0 {
-        assert!(start.elapsed() < PATIENCE, "nothing is given up");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "nothing is given up");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     cluster.nodes[0].kill_and_restart();
@@ -249,10 +249,10 @@ async fn state_is_kept_through_kill_9_snapshots_and_pruning() {
     let gone = DeleteTopicState { name: Some("orders".to_owned()), ..Default::default() };
     let request =
         DeleteTopicsRequest { topics: vec![gone], timeout_ms: 30_000, ..Default::default() };
-    assert_eq!(raw.ask(&request, 6).await.responses[0].error_code, ErrorCode::None);
+    assert_eq!(raw.call(&request, 6).await.responses[0].error_code, ErrorCode::None);
     let start = Instant::now();
     while raw.read(&key, 5).await.error_code != ErrorCode::InvalidRequest {
-        assert!(start.elapsed() < PATIENCE, "state of a topic that is gone");
+        assert!(start.elapsed() < WAIT_TIMEOUT, "state of a topic that is gone");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -306,11 +306,11 @@ struct Outside {
 
 impl Outside {
     async fn look(&self, raw: &mut Raw) {
-        let said = raw.metadata(STATE_TOPIC).await;
-        let mut partitions = said.topics[0].partitions.clone();
+        let output = raw.metadata(STATE_TOPIC).await;
+        let mut partitions = output.topics[0].partitions.clone();
         partitions.sort_by_key(|p| p.partition_index);
         let leaders = partitions.iter().map(|p| {
-            let broker = said.brokers.iter().find(|b| b.node_id == p.leader_id)?;
+            let broker = output.brokers.iter().find(|b| b.node_id == p.leader_id)?;
             Some((NodeId(broker.node_id), u16::try_from(broker.port).unwrap()))
         });
         *self.leaders.lock().unwrap() = leaders.collect();
@@ -383,7 +383,7 @@ async fn the_persister_reaches_every_coordinator_and_survives_the_loss_of_one() 
             if leaders.iter().all(|l| l.is_some_and(|(node, _)| node != NodeId(1))) {
                 break;
             }
-            assert!(start.elapsed() < PATIENCE, "no new leaders");
+            assert!(start.elapsed() < WAIT_TIMEOUT, "no new leaders");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };

@@ -30,7 +30,8 @@ fn verify(node: &Node, more: &str) -> Result<String, String> {
 #[track_caller]
 fn await_replaced(node: &Node) {
     eventually("points have replaced the old backup", || {
-        tool(node, "backup status").is_ok_and(|said| said.contains("stays until `vltava bucket"))
+        tool(node, "backup status")
+            .is_ok_and(|output| output.contains("stays until `vltava bucket"))
     });
 }
 
@@ -60,9 +61,9 @@ fn a_corrupt_segment_of_an_old_backup_stops_the_restore_until_it_is_given_up() {
 
     assert_fails(run(new.node(1), ""), &format!("{} is corrupt", segment.display()));
 
-    let said = run(new.node(1), " --ignore-problems").unwrap();
-    assert!(said.contains("Warning: ignoring a problem (missing-records)"), "{said}");
-    assert!(said.contains("records may be missing"), "{said}");
+    let output = run(new.node(1), " --ignore-problems").unwrap();
+    assert!(output.contains("Warning: ignoring a problem (missing-records)"), "{output}");
+    assert!(output.contains("records may be missing"), "{output}");
     assert!(!read(new.client(), "kept", 1, 1).is_empty());
 }
 
@@ -86,8 +87,8 @@ fn a_cluster_moves_to_points_by_itself_and_keeps_its_old_backup_until_one_is_com
     let tiering = [("remote.storage.enable", Some("true")), ("local.retention.ms", Some("1"))];
     assert_eq!(node.alter((requests::TOPIC, "plain"), &tiering).error_message, None);
     eventually("it is not cleaned", || {
-        let (Ok(said) | Err(said)) = tool(node, "bucket clean --execute");
-        said.contains("stays until a restore point is complete")
+        let (Ok(output) | Err(output)) = tool(node, "bucket clean --execute");
+        output.contains("stays until a restore point is complete")
     });
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert!(old.iter().all(|path| path.exists()));

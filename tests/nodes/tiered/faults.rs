@@ -56,12 +56,12 @@ fn a_missing_truncated_or_corrupt_object_is_named_and_nothing_is_skipped() {
             data.error_code == code
         });
     }
-    let said = tool(node, "doctor").unwrap_err();
+    let error = tool(node, "doctor").unwrap_err();
     for (path, end) in logs[..4].iter().chain(&indexes[4..]).zip((1..).map(|n| n * SEGMENT)) {
         let name = path.display().to_string();
         node.await_log(&name);
         let fix = format!("before offset {end} of partition 0");
-        assert!(said.lines().any(|line| line.contains(&name) && line.contains(&fix)), "{said}");
+        assert!(error.lines().any(|line| line.contains(&name) && line.contains(&fix)), "{error}");
     }
     saved.iter().skip(1).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
     delete_records(node, SEGMENT);
@@ -158,7 +158,7 @@ fn no_reader_takes_a_pending_download_for_the_end_of_the_log() {
     let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
     let without_wait = FetchRequest { max_bytes: 1, topics, ..Default::default() };
     assert_eq!(
-        end_of(&cluster.node(1).ask(&without_wait, 12).responses[0].partitions[0]),
+        end_of(&cluster.node(1).call(&without_wait, 12).responses[0].partitions[0]),
         Some(10)
     );
 }

@@ -65,9 +65,11 @@ fn tiering_needs_a_bucket_on_every_broker() {
     let node = cluster.node_mut(1);
     node.stop();
     node.configure(&plain);
-    assert!(node.refusal().contains("topic t is tiered, but vltava.remote.storage.url is not set"));
+    assert!(
+        node.rejection().contains("topic t is tiered, but vltava.remote.storage.url is not set")
+    );
     drop(cluster);
-    let made = Node::alone("").ask(&tiered(requests::create("t", 1, 1), &[]), 7).topics.remove(0);
+    let made = Node::alone("").call(&tiered(requests::create("t", 1, 1), &[]), 7).topics.remove(0);
     assert!(made.error_message.unwrap().contains("Set vltava.remote.storage.url on broker 1"));
 }
 
@@ -207,7 +209,7 @@ fn broker_defaults_and_limits_on_reads_change_while_brokers_run() {
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
     let began = std::time::Instant::now();
     assert_eq!(
-        node.ask(&request, 9).topics[0].partitions[0].error_code,
+        node.call(&request, 9).topics[0].partitions[0].error_code,
         ErrorCode::RequestTimedOut
     );
     assert!(began.elapsed().as_secs() < 20);

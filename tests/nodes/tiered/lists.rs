@@ -193,7 +193,7 @@ fn the_longest_topic_name_fits_into_a_directory() {
     node.make(&tiered(requests::create(&name, 1, 1), &[]));
     let request = requests::produce(&name, &Batch::of(10, 100, now_ms()), None);
     eventually("the batch is written", || {
-        node.ask(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+        node.call(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
     });
     eventually("it is uploaded", || bucket.objects(".rsm-manifest").len() == 1);
 }

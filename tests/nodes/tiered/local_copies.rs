@@ -91,8 +91,8 @@ fn skip_gives_up_only_what_no_replica_has_and_a_restore_names_it() {
         tool(node, "bucket repair --skip --execute").is_ok()
     });
     tool(node, "backup now").unwrap();
-    let said = run(node, " --topic t --as copy").unwrap();
-    assert!(said.contains("copy-0 lacks offsets 0 to 89,"), "{said}");
+    let output = run(node, " --topic t --as copy").unwrap();
+    assert!(output.contains("copy-0 lacks offsets 0 to 89,"), "{output}");
 }
 
 #[test]

@@ -136,7 +136,7 @@ fn saved_end(node: &Node, partition: &str) -> Option<i64> {
 
 #[track_caller]
 fn await_doctor(node: &Node, part: &str) {
-    eventually(part, || tool(node, "doctor").unwrap_or_else(|said| said).contains(part));
+    eventually(part, || tool(node, "doctor").unwrap_or_else(|output| output).contains(part));
 }
 
 fn recover(node: &Node, words: &str) -> Result<String, String> {
@@ -171,7 +171,7 @@ fn end_transaction(node: &Node, partition: i32, producer_id: i64, commits: bool)
         transaction_result: commits,
         ..Default::default()
     };
-    node.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
+    node.call(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
 }
 
 /// A tiered topic that keeps little locally.
@@ -210,7 +210,7 @@ fn send(node: &Node, partition: i32, batch: &Batch) {
         requests::produce("t", batch, (batch.attributes != 0).then_some("transaction"));
     request.topic_data[0].partition_data[0].index = partition;
     eventually("the batch is written", || {
-        node.ask(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+        node.call(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
     });
 }
 
@@ -232,7 +232,7 @@ fn offset(node: &Node, timestamp: i64) -> i64 {
     let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
     let request =
         ListOffsetsRequest { replica_id: -1, topics, timeout_ms: 3000, ..Default::default() };
-    let found = node.ask(&request, 11).topics.remove(0).partitions.remove(0);
+    let found = node.call(&request, 11).topics.remove(0).partitions.remove(0);
     if found.error_code == ErrorCode::None {
         found.offset
     } else {
@@ -266,7 +266,7 @@ fn fetch(node: &Node, from: &[i64], max_bytes: i32) -> Vec<PartitionData> {
         topics,
         ..Default::default()
     };
-    node.ask(&request, 12).responses.remove(0).partitions
+    node.call(&request, 12).responses.remove(0).partitions
 }
 
 /// The offset after the batches of `data`.
@@ -296,9 +296,9 @@ fn delete_records(node: &Node, before: i64) {
         ),
     )
     .unwrap();
-    let said =
+    let output =
         tool(node, &format!("delete-records --offset-json-file {}", file.display())).unwrap();
-    assert!(said.contains(&format!("low_watermark: {before}")), "{said}");
+    assert!(output.contains(&format!("low_watermark: {before}")), "{output}");
 }
 
 /// The first sample of the metric whose name contains `part`.

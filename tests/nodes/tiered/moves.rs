@@ -135,7 +135,7 @@ fn a_move_first_replaces_a_segment_whose_object_is_corrupt() {
 
     node.reassign("t", &[2]);
     node.await_log(WAITS);
-    assert!(node.said(WAITS)[0].contains("checksum"));
+    assert!(node.log_lines(WAITS)[0].contains("checksum"));
     eventually("the move ends", || replicas(node) == [2]);
     assert_reads(&cluster, 0..2 * SEGMENT + 10);
 }

@@ -25,7 +25,7 @@ fn a_clone_beside_its_original_changes_nothing_even_once_that_is_down() {
     assert_reads(&cluster, 0..500);
 }
 
-/// Waits until the broker has recorded its log directory, and returns the folder of that object.
+/// Waits until the broker has recorded its log directory, and returns that object's prefix.
 fn await_disk(bucket: &Bucket) -> PathBuf {
     let disks = bucket.path().join("vltava/disks");
     let is_whole = |entry: fs::DirEntry| !entry.file_name().to_string_lossy().contains('#');
@@ -60,8 +60,8 @@ fn a_claim_right_after_a_move_to_new_disks_takes_the_bucket() {
     let before = bucket.objects(".log");
 
     let moved = clone_of(&cluster.node(1).data, &bucket.settings());
-    let said = tool(moved.node(1), "bucket claim").unwrap();
-    assert!(said.contains("now owns"), "{said}");
+    let output = tool(moved.node(1), "bucket claim").unwrap();
+    assert!(output.contains("now owns"), "{output}");
 
     await_offset(moved.node(1), LATEST, 400);
     delete_records(moved.node(1), SEGMENT);

@@ -81,13 +81,13 @@ fn what_cannot_be_restored_is_named_and_changes_nothing() {
     fs::write(&other, fs::read_to_string(node.config()).unwrap() + KEY).unwrap();
     assert_fails(vltava(&format!("restore plan -c {}", other.display())), "it is not encrypted");
     assert_eq!(bucket.path().join("vltava/owner").read_dir().unwrap().count(), 1);
-    let said = run(node, &format!("{one} --ignore-problems")).unwrap();
+    let output = run(node, &format!("{one} --ignore-problems")).unwrap();
     let count = |risk: &str, part: &str| {
         let start = format!("Warning: ignoring a problem ({risk}): ");
-        said.lines().filter(|line| line.starts_with(&start) && line.contains(part)).count()
+        output.lines().filter(|line| line.starts_with(&start) && line.contains(part)).count()
     };
-    assert_eq!(count("wider-access", "would let everyone in"), 1, "{said}");
-    assert!(count("missing-records", &format!("{} does not exist", log.display())) > 0, "{said}");
+    assert_eq!(count("wider-access", "would let everyone in"), 1, "{output}");
+    assert!(count("missing-records", &format!("{} does not exist", log.display())) > 0, "{output}");
     eventually("the rest is readable", || end_of(&fetch(node, &[180], 1 << 20)[0]) == Some(270));
 }
 
@@ -196,9 +196,12 @@ fn a_transaction_that_spans_the_restored_end_shows_no_record() {
     drop(old);
     let cluster = Cluster::of(1, &bucket.settings());
     let node = cluster.node(1);
-    let said = run(node, "").unwrap();
-    assert!(said.contains("cut: t-0: the transaction of producer 7 from offset 21 on"), "{said}");
-    assert!(said.contains("producer 8 that commit at the offsets [20] may lack"), "{said}");
+    let output = run(node, "").unwrap();
+    assert!(
+        output.contains("cut: t-0: the transaction of producer 7 from offset 21 on"),
+        "{output}"
+    );
+    assert!(output.contains("producer 8 that commit at the offsets [20] may lack"), "{output}");
     assert_eq!(read(cluster.client(), "t", 1, 20).len(), 20);
     // The marker moves to the bucket too.
     write(node, 182..392);

@@ -238,7 +238,9 @@ impl tiered::Host for Broker {
     }
 
     fn settle(&self, _: Key) -> BoxFuture<'_, ()> {
-        Box::pin(async { vltava_app::replica::upkeep_driver::write_recovery_points(&self.table) })
+        Box::pin(async {
+            vltava_app::replica::maintenance_driver::write_recovery_points(&self.table)
+        })
     }
 
     fn commit(
@@ -301,8 +303,8 @@ impl backup::Host for Host {
     fn catch_up(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async {
             let weather = self.0.cluster().store.0.weather.clone();
-            let is_answered = request(&weather, || ()).await.is_some();
-            (is_answered && self.0.learn()).then_some(()).ok_or_else(|| "timeout".to_owned())
+            let has_response = request(&weather, || ()).await.is_some();
+            (has_response && self.0.learn()).then_some(()).ok_or_else(|| "timeout".to_owned())
         })
     }
 

@@ -13,7 +13,7 @@ use tokio::{task::JoinSet, time::Instant};
 use vltava_app::{
     base::{ErrorCode, Mono, NodeId, Now, Offset, Uuid, ports::Clock},
     controller::command::SubmitCommand,
-    log::{CleanTerms, Cleaning, SLOT_BYTES},
+    log::{CleanOptions, Cleaning, SLOT_BYTES},
     metadata::{
         ConfigResource, Image, LeaderRecoveryState, PartitionRegistration, Record, features,
         record::{Partition, PartitionChange, RegisterBroker},
@@ -21,13 +21,13 @@ use vltava_app::{
     },
     node::offsets_log::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
     replica::{
+        maintenance_driver,
         partition::{
             backup::cleanable_below,
             follower::{FetchedPartition, Followed, LeaderBounds},
             lead::FollowerRead,
         },
         table::Slot,
-        upkeep_driver,
     },
     testing::{clock::Seeded, fs::SimFs},
     tier::keeper_driver::FEATURE,
@@ -279,7 +279,7 @@ impl Cluster {
                     [isr, vec![id]].concat(),
                     Some(LeaderRecoveryState::Recovered),
                 );
-                // A real leader counts the follower before it asks for that.
+                // A real leader counts the follower before it requests that.
                 let leader = self.broker(state.leader.unwrap());
                 *leader.deaf_until.lock().unwrap() = Mono(0);
                 leader.learn();
@@ -290,9 +290,9 @@ impl Cluster {
     /// Returns whether the follower has all.
     fn fetch(&self, leader: &Slot, id: NodeId, follower: &Slot) -> bool {
         let (mut l, mut f, now) = (leader.lock(), follower.lock(), self.time.now());
-        let asks =
+        let requests =
             f.leader_epoch() == l.leader_epoch() && !f.awaits_tier() && f.restore_pause().is_none();
-        let Some(at) = asks.then(|| f.next_fetch(now)).flatten() else { return false };
+        let Some(at) = requests.then(|| f.next_fetch(now)).flatten() else { return false };
         let (fetch_offset, leader_epoch) = (at.offset, at.current_leader_epoch);
         let read = FollowerRead {
             replica: id,
@@ -315,7 +315,7 @@ impl Cluster {
             records: Bytes::new(),
         };
         match l.fetch_as_follower(&read, now) {
-            Err(refusal) => response.error = refusal.code,
+            Err(rejection) => response.error = rejection.code,
             Ok(served) => {
                 response.high_watermark = served.found.marks.high_watermark;
                 response.log_start = served.found.marks.log_start;
@@ -324,7 +324,7 @@ impl Cluster {
             }
         }
         let followed = f.fetched(&response, now);
-        if followed == Followed::AskBounds {
+        if followed == Followed::QueryBounds {
             let (start, end) = (l.log_start(), l.log.log_end_offset());
             f.bounded(LeaderBounds { leader_epoch, start, end }, now);
         }
@@ -334,22 +334,22 @@ impl Cluster {
     /// Applies retention and compaction to the replicas of one broker.
     pub fn tidy(&self, id: NodeId) {
         let (table, now) = (self.broker(id).table.clone(), self.time.now());
-        table.all().iter().for_each(|slot| upkeep_driver::retention_of(&table, slot));
+        table.all().iter().for_each(|slot| maintenance_driver::retention_of(&table, slot));
 
         let Some(slot) = table.by_id(COMPACTED.0, COMPACTED.1) else { return };
         let mut partition = slot.lock();
         let below = cleanable_below(&partition);
-        let Some(dirt) = partition.log.dirt(below, now).unwrap() else { return };
-        let work = partition.log.begin_cleaning(dirt);
+        let Some(dirty_range) = partition.log.dirty_range(below, now).unwrap() else { return };
+        let work = partition.log.begin_cleaning(dirty_range);
         drop(partition);
 
         let map_bytes = SLOT_BYTES * 256;
-        let terms =
-            CleanTerms { map_bytes, map_load: 0.9, buffer_bytes: 4096, secret: [1, 2], now };
+        let opts =
+            CleanOptions { map_bytes, map_load: 0.9, buffer_bytes: 4096, secret: [1, 2], now };
         let mut pace = |_| true;
-        let mut cleaning = Cleaning::new(&*slot, &work, terms, &mut pace);
+        let mut cleaning = Cleaning::new(&*slot, &work, opts, &mut pace);
         let done = cleaning.index().and_then(|()| cleaning.rewrite());
         slot.lock().log.end_cleaning(&work, done.ok());
-        upkeep_driver::write_cleaner_points(&table);
+        maintenance_driver::write_cleaner_points(&table);
     }
 }

@@ -85,7 +85,7 @@ impl World {
         *self.cluster.broker(id).deaf_until.lock().unwrap() = until;
     }
 
-    /// Tells the oracle which log the partition has now.
+    /// Notifies the oracle of the partition's current log.
     fn note_fork(&mut self, key: Key) {
         let broker = self.cluster.broker(self.cluster.state(key).unwrap().leader.unwrap());
         *broker.deaf_until.lock().unwrap() = Default::default();

@@ -12,16 +12,16 @@ use std::{
 
 use vltava_app::{
     base::Offset,
-    log::{Assignment, CleanError, CleanTerms, Cleaning, LogError, SLOT_BYTES},
+    log::{Assignment, CleanError, CleanOptions, Cleaning, LogError, SLOT_BYTES},
     replica::{
+        maintenance_driver,
         table::{ReplicaTable, Slot},
-        upkeep_driver,
     },
 };
 
 use crate::{
     broker::{BrokerEvent, End},
-    oracle::Sight,
+    oracle::Observation,
     plan::{Fault, MS, SECOND},
     schema,
     world::{Event, World},
@@ -45,7 +45,7 @@ pub struct Cleaner {
 }
 
 impl Cleaner {
-    fn begin(slot: Arc<Slot>, work: Assignment, terms: CleanTerms) -> Self {
+    fn begin(slot: Arc<Slot>, work: Assignment, opts: CleanOptions) -> Self {
         let (go, wait) = sync_channel::<bool>(1);
         let (tell, stands) = sync_channel(1);
         let (its_slot, its_work) = (Arc::clone(&slot), work.clone());
@@ -57,7 +57,7 @@ impl Cleaner {
                 goes_on = listens && wait.recv().unwrap_or(false);
                 goes_on
             };
-            let mut cleaning = Cleaning::new(&*its_slot, &its_work, terms, &mut pace);
+            let mut cleaning = Cleaning::new(&*its_slot, &its_work, opts, &mut pace);
             let done = cleaning.index().and_then(|()| cleaning.rewrite());
             let _ = tell.send(Step::Done(done));
         });
@@ -76,7 +76,7 @@ impl Cleaner {
 impl Drop for Cleaner {
     fn drop(&mut self) {
         self.go = None;
-        // It stands at a pause: told to end there, it says how it ended.
+        // It is paused: stopped there, it reports how it ended.
         while let Ok(Step::Paused) = self.stands.recv() {}
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -94,19 +94,19 @@ fn grab(table: &ReplicaTable) -> Option<(Arc<Slot>, Assignment)> {
             continue;
         }
         let high_watermark = partition.high_watermark();
-        let dirt = partition.log.dirt(high_watermark, now).ok().flatten();
+        let dirty_range = partition.log.dirty_range(high_watermark, now).ok().flatten();
         drop(partition);
-        if let Some(dirt) = dirt
-            && best.as_ref().is_none_or(|(b, _)| dirt.ratio() > *b)
+        if let Some(dirty_range) = dirty_range
+            && best.as_ref().is_none_or(|(b, _)| dirty_range.ratio() > *b)
         {
-            best = Some((dirt.ratio(), slot));
+            best = Some((dirty_range.ratio(), slot));
         }
     }
     let (_, slot) = best?;
     let mut partition = slot.lock();
     let high_watermark = partition.high_watermark();
-    let dirt = partition.log.dirt(high_watermark, now).ok()??;
-    let work = partition.log.begin_cleaning(dirt);
+    let dirty_range = partition.log.dirty_range(high_watermark, now).ok()??;
+    let work = partition.log.begin_cleaning(dirty_range);
     drop(partition);
     Some((slot, work))
 }
@@ -130,16 +130,16 @@ impl World {
         let Some((slot, work)) = grab(&table) else { return false };
         // The keys of any one batch must fit, or it is never cleaned.
         let map_bytes = SLOT_BYTES * [256, 1 << 12][self.rng.below(2)];
-        let terms = CleanTerms {
+        let opts = CleanOptions {
             map_bytes,
             map_load: [0.1, 0.9][self.rng.below(2)],
             buffer_bytes: [64, 300, 4096][self.rng.below(3)],
             secret: [self.rng.u64(), self.rng.u64()],
             now,
         };
-        self.note(format_args!("broker {b} cleans {}: {:?}", slot.id(), work.dirt));
-        self.cleaning_begins((slot.topic_id, slot.partition), work.dirt.upto, now.wall_ms);
-        let cleaner = Cleaner::begin(slot, work, terms);
+        self.note(format_args!("broker {b} cleans {}: {:?}", slot.id(), work.dirty_range));
+        self.cleaning_begins((slot.topic_id, slot.partition), work.dirty_range.upto, now.wall_ms);
+        let cleaner = Cleaner::begin(slot, work, opts);
         if let Some(life) = self.life(b) {
             life.cleaner = Some(cleaner);
         }
@@ -191,8 +191,8 @@ impl World {
         match done {
             Ok(_) => {
                 self.oracle.compaction.cleanings += 1;
-                upkeep_driver::write_cleaner_points(&table);
-                upkeep_driver::retention_of(&table, &slot);
+                maintenance_driver::write_cleaner_points(&table);
+                maintenance_driver::retention_of(&table, &slot);
             }
             Err(CleanError::Aborted | CleanError::Log(LogError::Offline { .. })) => {}
             Err(CleanError::Damaged { base, pos, why }) => {
@@ -212,7 +212,7 @@ impl World {
         let Some(seen) = self.life(b).and_then(|l| l.seen.get_mut(&key)) else { return };
         seen.compared = 0;
         let now = *seen;
-        self.compare_committed(b, &Sight { key, slot, before: Some(now), now });
+        self.compare_committed(b, &Observation { key, slot, before: Some(now), now });
     }
 
     /// Whether newer records of a key replace older ones in a partition.

@@ -1,5 +1,5 @@
 //! What the drivers of replication do in the product, by the world's events: a broker fetches what
-//! it follows, serves those who follow it, and asks the controller for other ISRs.
+//! it follows, serves its followers, and requests ISR changes from the controller.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,37 +13,37 @@ use vltava_app::{
     log::EpochEnd,
     pb::controller as pb,
     replica::{
+        maintenance_driver,
         partition::{
             Isolation,
             follower::{FetchPosition, FetchedPartition, Followed, LeaderBounds},
             lead::FollowerRead,
-            leader::{IsrAnswer, IsrProposal},
+            leader::{CommittedIsr, IsrProposal},
         },
         table::Slot,
-        upkeep_driver,
     },
 };
 
 use crate::{
-    broker::{Asked, BrokerEvent},
+    broker::{BrokerEvent, RequestKind},
     net::{Key, Message, Place},
     plan::MS,
     schema::LAG_MS,
     world::{Event, World},
 };
 
-/// A question to a leader that has no answer after this long is asked again.
-const PATIENCE_US: u64 = 500 * MS;
-/// A question that the controller has not answered after this long is given up.
-const ISR_PATIENCE_US: u64 = 2_000 * MS;
-/// Bytes in one answer to a follower.
+/// A request to a leader without a response after this long is retried.
+const WAIT_TIMEOUT_US: u64 = 500 * MS;
+/// A request to the controller times out after this long.
+const ISR_TIMEOUT_US: u64 = 2_000 * MS;
+/// Bytes in one response to a follower.
 const FETCH_BYTES: usize = 2048;
 
-/// One partition in an answer to a follower.
+/// One partition in a response to a follower.
 #[derive(Debug, Clone)]
 pub struct Given {
     pub key: Key,
-    pub asked: FetchPosition,
+    pub requested: FetchPosition,
     pub error: ErrorCode,
     pub high_watermark: Offset,
     pub log_start: Offset,
@@ -57,7 +57,7 @@ pub type Proposals = Vec<(Arc<Slot>, IsrProposal)>;
 /// A broker's fetching from one leader.
 #[derive(Debug, Default)]
 pub struct Fetching {
-    /// The question on its way, and since when.
+    /// The request in flight, and since when.
     waits: Option<(u64, u64)>,
     /// Which look is the next; `None` if there is none.
     tick: Option<u64>,
@@ -67,7 +67,7 @@ pub struct Fetching {
 #[derive(Default)]
 pub struct Following {
     leaders: BTreeMap<usize, Fetching>,
-    /// Until when a partition is not asked for.
+    /// Until when a partition is not fetched.
     delayed: BTreeMap<Key, u64>,
     /// Partitions that have something to propose.
     due: Vec<Arc<Slot>>,
@@ -88,7 +88,7 @@ impl Following {
 }
 
 impl World {
-    /// Sees to it that every leader that a broker follows is asked.
+    /// Ensures that a broker fetches from every leader it follows.
     pub fn look_for_leaders(&mut self, b: usize) {
         let Some(life) = &mut self.brokers[b].life else { return };
         let mut idle = Vec::new();
@@ -114,7 +114,7 @@ impl World {
         self.at(us, Event::Broker { broker: b, life, event });
     }
 
-    /// Asks a leader for what is followed of it.
+    /// Fetches the followed partitions from a leader.
     pub fn follow(&mut self, b: usize, leader: usize) {
         let now_us = self.now;
         let req = self.request();
@@ -126,7 +126,7 @@ impl World {
             self.follow_in(b, leader, 20 * MS);
             return;
         }
-        if fetching.waits.is_some_and(|(_, since)| since + PATIENCE_US > now_us) {
+        if fetching.waits.is_some_and(|(_, since)| since + WAIT_TIMEOUT_US > now_us) {
             self.follow_in(b, leader, 20 * MS);
             return;
         }
@@ -164,7 +164,7 @@ impl World {
         self.follow_in(b, leader, pause);
     }
 
-    /// A follower asks.
+    /// Serves a follower.
     pub fn serve_follower(
         &mut self,
         b: usize,
@@ -179,14 +179,14 @@ impl World {
         let now = table.clock.now();
         let replica = self.brokers[follower].id;
         let mut given = Vec::new();
-        for (key, asked) in wanted {
+        for (key, requested) in wanted {
             let read = FollowerRead {
                 replica,
                 replica_epoch: epoch,
-                current_leader_epoch: asked.current_leader_epoch,
-                fetch_offset: asked.offset,
-                last_fetched_epoch: asked.last_fetched_epoch,
-                log_start: asked.log_start,
+                current_leader_epoch: requested.current_leader_epoch,
+                fetch_offset: requested.offset,
+                last_fetched_epoch: requested.last_fetched_epoch,
+                log_start: requested.log_start,
                 max_bytes: FETCH_BYTES,
                 at_least_one: true,
                 may_wait: true,
@@ -194,21 +194,21 @@ impl World {
             let slot = table.by_id(key.0, key.1);
             let found = slot.ok_or(ErrorCode::UnknownTopicId).and_then(|slot| {
                 let mut partition = slot.lock();
-                let got = table.fetch_as_follower(&slot, &mut partition, &read, true, now);
-                let got = got.map_err(|r| r.code)?;
+                let received = table.fetch_as_follower(&slot, &mut partition, &read, true, now);
+                let received = received.map_err(|r| r.code)?;
                 let mut bytes = Vec::new();
-                for slice in &got.found.slices {
+                for slice in &received.found.slices {
                     let begin = bytes.len();
                     bytes.resize(begin + slice.len, 0);
                     let read = slice.file.read_exact_at(&mut bytes[begin..], slice.pos);
                     read.map_err(|_| ErrorCode::KafkaStorageError)?;
                 }
-                Ok((got.found.marks, got.diverging, Bytes::from(bytes)))
+                Ok((received.found.marks, received.diverging, Bytes::from(bytes)))
             });
             given.push(match found {
                 Ok((marks, diverging, records)) => Given {
                     key,
-                    asked,
+                    requested,
                     error: ErrorCode::None,
                     high_watermark: marks.high_watermark,
                     log_start: marks.log_start,
@@ -217,7 +217,7 @@ impl World {
                 },
                 Err(error) => Given {
                     key,
-                    asked,
+                    requested,
                     error,
                     high_watermark: -1,
                     log_start: -1,
@@ -229,7 +229,7 @@ impl World {
         self.send(Place::Broker(b), from, Message::Followed { req, given });
     }
 
-    /// A leader answers.
+    /// A leader responds.
     pub fn followed(&mut self, b: usize, from: Place, req: u64, given: Vec<Given>) {
         let Place::Broker(leader) = from else { return };
         let Some(life) = &mut self.brokers[b].life else { return };
@@ -246,14 +246,14 @@ impl World {
         self.follow_in(b, leader, pause);
     }
 
-    /// Takes one partition of an answer; whether the next question need not wait.
+    /// Applies one partition of a response; whether the next fetch need not wait.
     fn take_given(&mut self, b: usize, leader: usize, g: Given) -> bool {
         let Some(life) = &self.brokers[b].life else { return false };
         let table = Arc::clone(&life.table);
         let Some(slot) = table.by_id(g.key.0, g.key.1) else { return false };
-        let answer = FetchedPartition {
-            fetch_offset: g.asked.offset,
-            leader_epoch: g.asked.current_leader_epoch,
+        let reply = FetchedPartition {
+            fetch_offset: g.requested.offset,
+            leader_epoch: g.requested.current_leader_epoch,
             error: g.error,
             high_watermark: g.high_watermark,
             log_start: g.log_start,
@@ -262,7 +262,7 @@ impl World {
         };
         let now = table.clock.now();
         let mut partition = slot.lock();
-        let followed = partition.fetched(&answer, now);
+        let followed = partition.fetched(&reply, now);
         let flush = partition.flush_due(now) || partition.follower_flush().is_some();
         let checkpoint = partition.log.checkpoint_due();
         drop(partition);
@@ -273,9 +273,9 @@ impl World {
             table.flush(&slot);
         }
         if checkpoint {
-            upkeep_driver::write_recovery_points(&table);
+            maintenance_driver::write_recovery_points(&table);
         }
-        self.proceed(b, leader, g.key, g.asked.current_leader_epoch, &followed)
+        self.proceed(b, leader, g.key, g.requested.current_leader_epoch, &followed)
     }
 
     fn proceed(
@@ -288,13 +288,13 @@ impl World {
     ) -> bool {
         match followed {
             Followed::Moved { .. } => return true,
-            Followed::AskBounds => {
+            Followed::QueryBounds => {
                 let req = self.request();
                 let message = Message::Bounds { req, key, leader_epoch };
                 self.send(Place::Broker(b), Place::Broker(leader), message);
                 let life = self.brokers[b].life.as_ref().map_or(0, |l| l.number);
                 let event = BrokerEvent::Unbounded { key, leader_epoch };
-                self.at(PATIENCE_US, Event::Broker { broker: b, life, event });
+                self.at(WAIT_TIMEOUT_US, Event::Broker { broker: b, life, event });
             }
             Followed::BackOff(_) => {
                 let until = self.now + self.between(20 * MS, 200 * MS);
@@ -307,7 +307,7 @@ impl World {
         false
     }
 
-    /// A follower asks where a log begins and ends.
+    /// A follower queries a log's bounds.
     pub fn serve_bounds(&mut self, b: usize, from: Place, req: u64, key: Key, epoch: LeaderEpoch) {
         let Some(life) = self.brokers[b].life.as_ref().filter(|l| l.running) else { return };
         let now = life.table.clock.now();
@@ -346,7 +346,7 @@ impl World {
         let (checkpoint, leader) = (partition.log.checkpoint_due(), partition.follows());
         drop(partition);
         if checkpoint {
-            upkeep_driver::write_recovery_points(&table);
+            maintenance_driver::write_recovery_points(&table);
         }
         if let Some(leader) = leader {
             let leader = self.index_of(leader);
@@ -382,32 +382,36 @@ impl World {
         }
         let now = life.table.clock.now();
         let due = std::mem::take(&mut life.following.due);
-        let mut asked: Proposals = Vec::new();
+        let mut requested: Proposals = Vec::new();
         for slot in due {
             let proposal = slot.lock().isr_proposal(now);
-            asked.extend(proposal.map(|p| (slot, p)));
+            requested.extend(proposal.map(|p| (slot, p)));
         }
-        if asked.is_empty() {
+        if requested.is_empty() {
             return;
         }
         life.following.proposing = true;
         if life.epoch < 0 {
-            self.isr_answered(b, asked, Err(ErrorCode::StaleBrokerEpoch));
+            self.on_isr_response(b, requested, Err(ErrorCode::StaleBrokerEpoch));
             return;
         }
         let command = SubmitCommand::AlterPartition(pb::AlterPartition {
             broker_id: life.table.node_id.0,
             broker_epoch: life.epoch,
-            partitions: asked.iter().map(|(slot, proposal)| item(slot, proposal)).collect(),
+            partitions: requested.iter().map(|(slot, proposal)| item(slot, proposal)).collect(),
         });
-        let deadline = self.now + ISR_PATIENCE_US;
+        let deadline = self.now + ISR_TIMEOUT_US;
         let command = Command::Submit(command);
-        self.ask(b, Asked::Isr { asked, command: command.clone(), deadline }, command);
+        self.send_command(
+            b,
+            RequestKind::Isr { requested, command: command.clone(), deadline },
+            command,
+        );
     }
 
-    /// The controller answered a proposal.
+    /// The controller replied to a proposal.
     pub fn isr_replied(&mut self, b: usize, asked: Proposals, reply: Reply) {
-        let answers = match reply {
+        let replies = match reply {
             Reply::Submit(r) => match (r.error, r.reply) {
                 (0, Some(SubmitBody::AlterPartition(body))) if body.error == 0 => {
                     Ok(body.partitions)
@@ -417,14 +421,14 @@ impl World {
             },
             Reply::Heartbeat(_) | Reply::Nothing => Err(ErrorCode::UnknownServerError),
         };
-        self.isr_answered(b, asked, answers);
+        self.on_isr_response(b, asked, replies);
     }
 
-    pub fn isr_answered(
+    pub fn on_isr_response(
         &mut self,
         b: usize,
         asked: Proposals,
-        answers: Result<Vec<pb::AlterPartitionResult>, ErrorCode>,
+        replies: Result<Vec<pb::AlterPartitionResult>, ErrorCode>,
     ) {
         let again_in = self.between(20 * MS, 100 * MS);
         let Some(life) = &mut self.brokers[b].life else { return };
@@ -432,15 +436,17 @@ impl World {
         let now = life.table.clock.now();
         life.following.proposing = false;
         for (at, (slot, proposal)) in asked.into_iter().enumerate() {
-            let answer = match &answers {
-                Ok(answers) => answers.get(at).map_or(Err(ErrorCode::UnknownServerError), answer),
+            let reply = match &replies {
+                Ok(replies) => {
+                    replies.get(at).map_or(Err(ErrorCode::UnknownServerError), committed_isr)
+                }
                 Err(code) => Err(*code),
             };
             let id = slot.id();
             self.trace
-                .note(self.now, format_args!("broker {b} {id}: {proposal:?} answered {answer:?}"));
-            let ask_again = slot.lock().isr_answered(&proposal, answer, now);
-            if ask_again {
+                .note(self.now, format_args!("broker {b} {id}: {proposal:?} answered {reply:?}"));
+            let must_retry = slot.lock().on_isr_response(&proposal, reply, now);
+            if must_retry {
                 life.following.retries.push(slot);
             }
         }
@@ -453,11 +459,11 @@ fn code(number: i32) -> ErrorCode {
     i16::try_from(number).map_or(ErrorCode::UnknownServerError, ErrorCode::from_code)
 }
 
-fn answer(result: &pb::AlterPartitionResult) -> Result<IsrAnswer, ErrorCode> {
+fn committed_isr(result: &pb::AlterPartitionResult) -> Result<CommittedIsr, ErrorCode> {
     if result.error != 0 {
         return Err(code(result.error));
     }
-    Ok(IsrAnswer {
+    Ok(CommittedIsr {
         leader_epoch: result.leader_epoch,
         partition_epoch: result.partition_epoch,
         isr: result.isr.iter().map(|id| NodeId(*id)).collect(),

@@ -44,7 +44,7 @@ pub struct Handovers {
 }
 
 impl World {
-    /// Whether a stopping broker may ask the controller to let it go.
+    /// Whether a stopping broker may request shutdown from the controller.
     pub fn drain(&mut self, b: usize) -> bool {
         let Some(life) = self.life(b).filter(|life| life.stopping) else { return false };
         let leaving = &mut life.handovers.leaving;
@@ -106,7 +106,7 @@ impl World {
             let partitions = requests.proposals;
             let command = pb::HandOver { broker_id: table.node_id.0, broker_epoch, partitions };
             let command = Command::Submit(SubmitCommand::HandOver(command));
-            messages.push((Place::Seat(seat), Message::Ask { req: self.request(), command }));
+            messages.push((Place::Seat(seat), Message::Request { req: self.request(), command }));
         }
         for (to, message) in messages {
             self.send(here, to, message);

@@ -28,8 +28,8 @@ use vltava_app::{
 
 use crate::{
     broker::{
-        Asked, BrokerEvent,
-        machine::{Answer, Kind, Loading, Own, Simulated, Waiter},
+        BrokerEvent, RequestKind,
+        machine::{Kind, Loading, Own, ShardReply, Simulated, Waiter},
         marks::Marking,
         txn_serve::Verifying,
     },
@@ -99,7 +99,7 @@ impl LedShards {
 
 /// What a step leads to, once the shard's lock is free.
 enum Later {
-    Reply(Token, Waiter, Answer),
+    Reply(Token, Waiter, ShardReply),
     Own(Own),
 }
 
@@ -182,7 +182,7 @@ impl World {
                     }
                     Job::Reply(token, reply) => {
                         if let Some(waiter) = slot.unpark(token) {
-                            later.push(Later::Reply(token, waiter, M::answer(reply)));
+                            later.push(Later::Reply(token, waiter, M::wrap_reply(reply)));
                         }
                     }
                     Job::Own(effect) => later.push(Later::Own(M::own(effect))),
@@ -198,8 +198,8 @@ impl World {
         }
         for effect in later {
             match effect {
-                Later::Reply(token, waiter, answer) => {
-                    self.reply::<M>(b, partition, token, waiter, answer);
+                Later::Reply(token, waiter, response) => {
+                    self.reply::<M>(b, partition, token, waiter, response);
                 }
                 Later::Own(Own::Mark(markers)) => self.begin_marks(b, partition, markers),
                 Later::Own(Own::WantProducerId) => self.want_producer_id(b, partition),
@@ -210,22 +210,22 @@ impl World {
         }
     }
 
-    /// An answer leaves: what the call had written must be committed if it says so.
+    /// Sends a reply: what the call had written must be committed if it says so.
     fn reply<M: Simulated>(
         &mut self,
         b: usize,
         partition: PartitionId,
         token: Token,
         waiter: Waiter,
-        answer: Answer,
+        shard_reply: ShardReply,
     ) {
         let Some(life) = self.life(b) else { return };
         let wrote = life.coordination.wrote.remove(&(M::KIND, partition, token));
-        if let (Some(offset), ErrorCode::None) = (wrote, answer.error()) {
+        if let (Some(offset), ErrorCode::None) = (wrote, shard_reply.error()) {
             self.observe(b);
-            self.check_answered(b, M::TOPIC, partition, offset);
+            self.check_committed(b, M::TOPIC, partition, offset);
         }
-        let message = Message::Called { req: waiter.req, answer };
+        let message = Message::Called { req: waiter.req, shard_reply };
         self.send(Place::Broker(b), waiter.to, message);
     }
 
@@ -249,7 +249,8 @@ impl World {
                 self.step::<M>(b, partition, Some(token), |m, at, out| f(m, token, at, out));
             }
             Err(code) => {
-                let message = Message::Called { req: waiter.req, answer: Answer::Refused(code) };
+                let message =
+                    Message::Called { req: waiter.req, shard_reply: ShardReply::Rejected(code) };
                 self.send(Place::Broker(b), waiter.to, message);
             }
         }
@@ -328,14 +329,14 @@ impl World {
             if let Job::Reply(token, reply) = shard.job(effect, M::at(at))
                 && let Some(waiter) = slot.unpark(token)
             {
-                self.reply::<M>(b, partition, token, waiter, M::answer(reply));
+                self.reply::<M>(b, partition, token, waiter, M::wrap_reply(reply));
             }
         }
     }
 
     // ---- time and the high watermark
 
-    /// Tells shards of the high watermark.
+    /// Notifies shards of the high watermark.
     pub fn watch_led_shards(&mut self, b: usize) {
         self.watch::<Shard>(b);
         self.watch::<TxnShard>(b);
@@ -397,11 +398,11 @@ impl World {
     }
 
     fn resolve(&mut self, b: usize, partition: PartitionId, effect: Effect) {
-        let Effect::ResolveRegexes { group, member, regexes, image, sight } = effect else {
+        let Effect::ResolveRegexes { group, member, regexes, image, topic_filter } = effect else {
             return;
         };
         self.step::<Shard>(b, partition, None, |shard, at, out| {
-            let found = regexes::resolve(&image, &regexes, &sight, at.now.wall_ms);
+            let found = regexes::resolve(&image, &regexes, &topic_filter, at.now.wall_ms);
             shard.regexes_resolved(&group, &member, found, at.now, out);
         });
     }
@@ -428,11 +429,16 @@ impl World {
         let (broker_id, broker_epoch) = (life.table.node_id.0, life.epoch);
         let allocate = pb::AllocateProducerIds { broker_id, broker_epoch };
         let command = Command::Submit(SubmitCommand::AllocateProducerIds(allocate));
-        self.ask(b, Asked::ProducerId { partition }, command);
+        self.send_command(b, RequestKind::ProducerId { partition }, command);
     }
 
-    pub fn producer_id(&mut self, b: usize, partition: PartitionId, got: Result<i64, ErrorCode>) {
-        self.step::<TxnShard>(b, partition, None, |s, at, out| s.producer_id(got, at, out));
+    pub fn producer_id(
+        &mut self,
+        b: usize,
+        partition: PartitionId,
+        actual: Result<i64, ErrorCode>,
+    ) {
+        self.step::<TxnShard>(b, partition, None, |s, at, out| s.producer_id(actual, at, out));
     }
 
     /// Who leads a partition as far as a broker knows.

@@ -1,4 +1,4 @@
-//! What a broker and the controllers say to each other: it registers, sends heartbeats, and asks.
+//! The messages between a broker and the controllers: registration, heartbeats and requests.
 
 use std::path::Path;
 
@@ -11,11 +11,11 @@ use vltava_app::{
     },
     metadata::features,
     pb::controller as pb,
-    replica::{handover::schedule, upkeep_driver},
+    replica::{handover::schedule, maintenance_driver},
 };
 
 use crate::{
-    broker::{Asked, BrokerEvent, DATA, End},
+    broker::{BrokerEvent, DATA, End, RequestKind},
     net::{Message, Place},
     plan::{MS, SECOND},
     quorum::SEATS,
@@ -23,18 +23,18 @@ use crate::{
     world::{Event, World},
 };
 
-/// A question to the controller that has no answer after this long is asked again.
-const PATIENCE_US: u64 = HEARTBEAT_MS * MS;
+/// A request to the controller without a reply after this long is retried.
+const WAIT_TIMEOUT_US: u64 = HEARTBEAT_MS * MS;
 
 impl World {
-    pub fn ask(&mut self, b: usize, asked: Asked, command: Command) {
+    pub fn send_command(&mut self, b: usize, asked: RequestKind, command: Command) {
         let req = self.request();
         let Some(life) = self.life(b) else { return };
-        life.asked.insert(req, asked);
+        life.requested.insert(req, asked);
         let (seat, number) = (life.seat, life.number);
-        self.send(Place::Broker(b), Place::Seat(seat), Message::Ask { req, command });
-        let event = BrokerEvent::Unanswered { req };
-        self.at(PATIENCE_US, Event::Broker { broker: b, life: number, event });
+        self.send(Place::Broker(b), Place::Seat(seat), Message::Request { req, command });
+        let event = BrokerEvent::RequestTimeout { req };
+        self.at(WAIT_TIMEOUT_US, Event::Broker { broker: b, life: number, event });
     }
 
     /// Registers, or sends a heartbeat.
@@ -60,7 +60,7 @@ impl World {
                 log_dirs: vec![bytes(&dir)],
                 previous_broker_epoch: life.previous_epoch,
             });
-            self.ask(b, Asked::Registration, Command::Submit(command));
+            self.send_command(b, RequestKind::Registration, Command::Submit(command));
             return;
         }
         let (reporting, now) = (life.table.reporting(), life.table.clock.now());
@@ -80,7 +80,7 @@ impl World {
             confirms_reverts: true,
             ..pb::HeartbeatRequest::default()
         };
-        self.ask(b, Asked::Heartbeat, Command::Heartbeat(request));
+        self.send_command(b, RequestKind::Heartbeat, Command::Heartbeat(request));
     }
 
     fn heartbeat_in(&mut self, b: usize, us: u64) {
@@ -88,51 +88,51 @@ impl World {
         self.at(us, Event::Broker { broker: b, life, event: BrokerEvent::Heartbeat });
     }
 
-    /// Another controller is asked, after a pause.
+    /// Tries another controller, after a pause.
     fn moved(&mut self, b: usize, req: u64) {
         let Some(life) = self.life(b).map(|l| l.number) else { return };
-        let event = BrokerEvent::Unanswered { req };
+        let event = BrokerEvent::RequestTimeout { req };
         self.at(20 * MS, Event::Broker { broker: b, life, event });
     }
 
-    /// No answer came: another controller is asked.
-    pub fn unanswered(&mut self, b: usize, req: u64) {
+    /// No reply came: tries another controller.
+    pub fn on_request_timeout(&mut self, b: usize, req: u64) {
         let Some(life) = self.life(b) else { return };
-        let Some(asked) = life.asked.remove(&req) else { return };
+        let Some(requested) = life.requested.remove(&req) else { return };
         life.seat = (life.seat + 1) % SEATS;
-        match asked {
-            Asked::Registration | Asked::Heartbeat => self.heartbeat_in(b, 20 * MS),
-            Asked::ProducerId { partition } => {
+        match requested {
+            RequestKind::Registration | RequestKind::Heartbeat => self.heartbeat_in(b, 20 * MS),
+            RequestKind::ProducerId { partition } => {
                 self.producer_id(b, partition, Err(ErrorCode::CoordinatorLoadInProgress));
             }
-            Asked::Isr { asked, command, deadline } if self.now < deadline => {
+            RequestKind::Isr { requested, command, deadline } if self.now < deadline => {
                 let again = command.clone();
-                self.ask(b, Asked::Isr { asked, command, deadline }, again);
+                self.send_command(b, RequestKind::Isr { requested, command, deadline }, again);
             }
-            Asked::Isr { asked, .. } => {
-                self.isr_answered(b, asked, Err(ErrorCode::RequestTimedOut));
+            RequestKind::Isr { requested, .. } => {
+                self.on_isr_response(b, requested, Err(ErrorCode::RequestTimedOut));
             }
         }
     }
 
-    pub fn answered(&mut self, b: usize, req: u64, reply: Reply) {
+    pub fn on_reply(&mut self, b: usize, req: u64, reply: Reply) {
         let Some(life) = self.life(b) else { return };
-        let Some(asked) = life.asked.remove(&req) else { return };
+        let Some(requested) = life.requested.remove(&req) else { return };
         if Self::error_of(&reply) == i32::from(ErrorCode::NotController.code()) {
             let hint = match &reply {
                 Reply::Submit(r) => r.leader,
                 Reply::Heartbeat(r) => r.leader,
                 Reply::Nothing => None,
             };
-            // One step back, as going on without an answer takes one forward.
+            // One step back, as going on without a reply takes one forward.
             let hint = hint.map(|h| usize::try_from(h - 1000).unwrap() + SEATS - 1);
             life.seat = hint.unwrap_or(life.seat) % SEATS;
-            life.asked.insert(req, asked);
+            life.requested.insert(req, requested);
             self.moved(b, req);
             return;
         }
-        match (asked, reply) {
-            (Asked::Registration, Reply::Submit(r)) => {
+        match (requested, reply) {
+            (RequestKind::Registration, Reply::Submit(r)) => {
                 if let (0, Some(SubmitBody::RegisterBroker(body))) = (r.error, r.reply)
                     && body.error == 0
                 {
@@ -140,18 +140,18 @@ impl World {
                 }
                 self.heartbeat_in(b, 10 * MS);
             }
-            (Asked::Heartbeat, Reply::Heartbeat(r)) => self.take_heartbeat(b, &r),
-            (Asked::ProducerId { partition }, reply) => {
-                let got = match reply {
+            (RequestKind::Heartbeat, Reply::Heartbeat(r)) => self.take_heartbeat(b, &r),
+            (RequestKind::ProducerId { partition }, reply) => {
+                let actual = match reply {
                     Reply::Submit(r) => match r.reply {
                         Some(SubmitBody::AllocateProducerIds(r)) if r.error == 0 => Ok(r.first),
                         _ => Err(ErrorCode::CoordinatorLoadInProgress),
                     },
                     _ => Err(ErrorCode::CoordinatorLoadInProgress),
                 };
-                self.producer_id(b, partition, got);
+                self.producer_id(b, partition, actual);
             }
-            (Asked::Isr { asked, .. }, reply) => self.isr_replied(b, asked, reply),
+            (RequestKind::Isr { requested, .. }, reply) => self.isr_replied(b, requested, reply),
             _ => {}
         }
     }
@@ -161,7 +161,7 @@ impl World {
         let Some(life) = self.life(b) else { return };
         schedule::want(&life.table, &r.wanted_leaders);
         if r.error == i32::from(ErrorCode::StaleBrokerEpoch.code()) {
-            // Another process has taken its id, or what was left of its last life: it registers anew.
+            // Another process, or a remnant of its last incarnation, took its id: it re-registers.
             (life.previous_epoch, life.epoch) = (life.epoch, -1);
             self.heartbeat_in(b, 20 * MS);
         } else if r.error != 0 {
@@ -189,13 +189,13 @@ impl World {
         if let Some(life) = self.life(b) {
             life.cleaner = None;
             let epoch = life.epoch;
-            upkeep_driver::close_clean(&life.table, epoch);
+            maintenance_driver::close_clean(&life.table, epoch);
 
             // A stop does not wait for a retention pass that has begun.
             let slots = life.table.all();
             let starts = || slots.iter().map(|slot| slot.lock().log.log_start_offset());
             let closed: Vec<_> = starts().collect();
-            upkeep_driver::Work::Retention.run(&life.table);
+            maintenance_driver::Work::Retention.run(&life.table);
             assert!(starts().eq(closed), "retention has changed a closed log");
         }
         let down = self.between(100 * MS, 2 * SECOND);

@@ -35,33 +35,33 @@ pub enum Kind {
     Shares,
 }
 
-/// Who waits for an answer.
+/// Who waits for a reply.
 #[derive(Debug, Clone, Copy)]
 pub struct Waiter {
     pub to: Place,
     pub req: u64,
 }
 
-/// What a coordinator answers.
+/// A coordinator's reply.
 #[derive(Debug, Clone)]
-pub enum Answer {
+pub enum ShardReply {
     Txn(TxnReply),
     Group(Reply),
     Share(ShareReply),
     /// To a marker for a partition that is no coordinator's.
     Marked(ErrorCode),
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
-impl Answer {
-    /// The error that stands for the whole answer.
+impl ShardReply {
+    /// The error that stands for the whole reply.
     pub fn error(&self) -> ErrorCode {
         match self {
             Self::Txn(TxnReply::Producer(Ok(_)) | TxnReply::Verified(Ok(_))) => ErrorCode::None,
             Self::Txn(TxnReply::Producer(Err(e)) | TxnReply::Verified(Err(e)))
             | Self::Txn(TxnReply::Added(e))
             | Self::Marked(e)
-            | Self::Refused(e)
+            | Self::Rejected(e)
             | Self::Group(Reply::Heartbeat(e) | Reply::EndTxn(e) | Reply::TopicsDeleted(e)) => *e,
             Self::Share(r) => r.error().unwrap_or_default(),
             Self::Group(Reply::Join(r)) => r.error,
@@ -74,7 +74,7 @@ impl Answer {
                 let first = all.into_iter().find(|e| *e != ErrorCode::None);
                 if r.error == ErrorCode::None { first.unwrap_or_default() } else { r.error }
             }
-            // No simulated client asks for more.
+            // No simulated client requests more.
             Self::Group(_) => ErrorCode::None,
         }
     }
@@ -106,7 +106,7 @@ pub trait Simulated: Machine {
 
     fn led_shards(all: &LedShards) -> (&Table<Waiter, Self>, &ReplicaOffsetsLog);
     fn at(at: At) -> Self::At;
-    fn answer(reply: Self::Reply) -> Answer;
+    fn wrap_reply(reply: Self::Reply) -> ShardReply;
     fn own(effect: Self::Effect) -> Own;
     fn fresh(led_shards: &LedShards, run: u64) -> Self;
     fn loading(load: Box<Load<Self>>) -> Loading;
@@ -128,8 +128,8 @@ impl Simulated for Shard {
         at.now
     }
 
-    fn answer(reply: Reply) -> Answer {
-        Answer::Group(reply)
+    fn wrap_reply(reply: Reply) -> ShardReply {
+        ShardReply::Group(reply)
     }
 
     fn own(effect: Effect) -> Own {
@@ -170,8 +170,8 @@ impl Simulated for TxnShard {
         at
     }
 
-    fn answer(reply: TxnReply) -> Answer {
-        Answer::Txn(reply)
+    fn wrap_reply(reply: TxnReply) -> ShardReply {
+        ShardReply::Txn(reply)
     }
 
     fn own(effect: TxnEffect) -> Own {
@@ -212,8 +212,8 @@ impl Simulated for ShareShard {
         at.now
     }
 
-    fn answer(reply: ShareReply) -> Answer {
-        Answer::Share(reply)
+    fn wrap_reply(reply: ShareReply) -> ShardReply {
+        ShardReply::Share(reply)
     }
 
     fn own(effect: ShareEffect) -> Own {

@@ -10,7 +10,7 @@ use vltava_app::{
         group::{calls::Call, offsets::calls::EndTxnCall, shard::Shard},
         runtime::machine::Machine as _,
         transaction::{
-            calls::{MarkerAnswer, Markers},
+            calls::{MarkerResult, Markers},
             records::TopicPartition,
             shard::TxnShard,
         },
@@ -23,15 +23,15 @@ use vltava_app::{
 use crate::{
     broker::{
         BrokerEvent,
-        machine::{Answer, Waiter},
+        machine::{ShardReply, Waiter},
     },
     net::{Message, Place},
     plan::MS,
     world::{Event, World},
 };
 
-/// A marker without an answer is sent again after this long.
-const PATIENCE_US: u64 = 1_000 * MS;
+/// A marker without a reply is sent again after this long.
+const WAIT_TIMEOUT_US: u64 = 1_000 * MS;
 
 /// One marker for one partition.
 struct Mark {
@@ -41,7 +41,7 @@ struct Mark {
     at: TopicPartition,
     /// Which look is the next.
     tick: u64,
-    /// What the last attempt went by that has no answer, or 0.
+    /// The id of the last attempt without a reply, or 0.
     by: u64,
     /// The coordinator epoch of the last attempt.
     epoch: Option<i32>,
@@ -139,7 +139,7 @@ impl World {
             mark.epoch.replace(coordinator_epoch).is_some_and(|last| last != coordinator_epoch);
         let message = Message::Mark { req: number, connection, at, call };
         self.send(Place::Broker(b), Place::Broker(leader), message);
-        self.mark_in(b, number, PATIENCE_US);
+        self.mark_in(b, number, WAIT_TIMEOUT_US);
     }
 
     fn mark(&mut self, b: usize, number: u64) -> &mut Mark {
@@ -160,19 +160,19 @@ impl World {
         });
     }
 
-    /// A leader answers; whether it was a marker's.
-    pub fn mark_answered(&mut self, b: usize, req: u64, answer: &Answer) -> bool {
+    /// A leader replies; whether it was a marker's.
+    pub fn on_marker_reply(&mut self, b: usize, req: u64, reply: &ShardReply) -> bool {
         let Some(life) = self.life(b) else { return false };
         let Some(mark) = life.coordination.marks.sent.get(&req) else { return false };
-        match MarkerAnswer::of(answer.error()) {
-            MarkerAnswer::Done => self.marked(b, req),
-            MarkerAnswer::Again => {
+        match MarkerResult::of(reply.error()) {
+            MarkerResult::Done => self.marked(b, req),
+            MarkerResult::Again => {
                 self.mark(b, req).by = 0;
                 let pause = self.between(20 * MS, 200 * MS);
                 self.mark_in(b, req, pause);
             }
-            MarkerAnswer::Fenced if mark.has_stale_attempts => {}
-            MarkerAnswer::Fenced => {
+            MarkerResult::Fenced if mark.has_stale_attempts => {}
+            MarkerResult::Fenced => {
                 life.coordination.marks.sent.remove(&req);
                 self.note(format_args!("broker {b}: marker {req} is fenced off"));
             }
@@ -197,7 +197,7 @@ impl World {
         let slot = life.table.by_name(&at.0, at.1).ok_or(ErrorCode::UnknownTopicOrPartition);
         let done = slot.and_then(|slot| {
             let done = life.table.append_marker(&slot, &batch, c.transaction_version);
-            done.map_err(|refusal| refusal.code)
+            done.map_err(|rejection| rejection.code)
         });
         match done {
             Ok(Some(wait)) => life.coordination.marks.parked.push((Waiter { to, req }, wait)),
@@ -207,11 +207,11 @@ impl World {
     }
 
     fn mark_written(&mut self, b: usize, waiter: Waiter, code: ErrorCode) {
-        let message = Message::Called { req: waiter.req, answer: Answer::Marked(code) };
+        let message = Message::Called { req: waiter.req, shard_reply: ShardReply::Marked(code) };
         self.send(Place::Broker(b), waiter.to, message);
     }
 
-    /// Answers for markers that are committed, or cannot be.
+    /// Replies for markers that are committed, or cannot be.
     pub fn release_marks(&mut self, b: usize) {
         let Some(life) = self.life(b) else { return };
         let mut done = Vec::new();

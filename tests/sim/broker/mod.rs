@@ -1,11 +1,11 @@
 //! A broker without its sockets: the product's log directory, replicas, metadata loader and flush
 //! queue over a simulated disk and clock. What drivers do in the product, the world's events do
-//! here: registration and heartbeats, following the metadata, upkeep, answering clients.
+//! here: registration and heartbeats, following the metadata, maintenance, serving clients.
 
+pub mod buffering;
 pub mod cleaner;
 pub mod follow;
 pub mod handover;
-pub mod holding;
 pub mod led_shards;
 pub mod led_shards_load;
 pub mod lifecycle;
@@ -32,8 +32,8 @@ use vltava_app::{
     node::loading,
     replica::{
         lease,
+        maintenance_driver::Work,
         table::{Dir, ReplicaTable},
-        upkeep_driver::Work,
     },
     share::removed_partitions::RemovedPartitions,
     testing::{
@@ -59,24 +59,24 @@ use crate::{
 };
 
 pub const DATA: &str = "/data";
-const UPKEEP_US: u64 = 500 * MS;
+const MAINTENANCE_US: u64 = 500 * MS;
 
 /// What happens to a broker.
 #[derive(Debug, Clone)]
 pub enum BrokerEvent {
     /// It is time for a heartbeat, or for another try to register.
     Heartbeat,
-    /// A question had no answer for long enough.
-    Unanswered { req: u64 },
+    /// A request timed out.
+    RequestTimeout { req: u64 },
     /// Periodic work on the logs.
-    Upkeep { round: u64 },
+    Maintenance { round: u64 },
     /// The metadata up to this offset is here.
     Metadata { offset: i64 },
-    /// The disk has synced what one log asked for.
+    /// The disk has synced what one log requested.
     Flush,
-    /// It is time to ask a leader for records.
+    /// It is time to fetch from a leader.
     Follow { leader: usize, tick: u64 },
-    /// A leader has not told where its log begins and ends.
+    /// A leader has not reported its log's bounds.
     Unbounded { key: Key, leader_epoch: i32 },
     /// It is time to look at followers that lag.
     Isr,
@@ -88,10 +88,10 @@ pub enum BrokerEvent {
     Load { kind: Kind, partition: PartitionId },
     /// It is time to look at the deadlines of coordinators.
     LedShards,
-    /// A share coordinator has not answered.
-    ShareUnanswered { req: u64 },
-    /// It is time to write out held appends.
-    Turn,
+    /// A share coordinator has not replied.
+    ShareTimeout { req: u64 },
+    /// It is time to flush buffered appends.
+    FlushCycle,
     /// The cleaner of logs goes on.
     Clean,
     /// It is time to send a marker.
@@ -114,10 +114,10 @@ impl Clock for BrokerClock {
     }
 }
 
-/// What an answer of the controller is to.
+/// What a controller reply belongs to.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "only a few exist at a time")]
-pub enum Asked {
+pub enum RequestKind {
     Registration,
     Heartbeat,
     /// For the shard of this partition.
@@ -126,7 +126,7 @@ pub enum Asked {
     },
     /// The command is put to one controller after the other until the deadline.
     Isr {
-        asked: Proposals,
+        requested: Proposals,
         command: Command,
         deadline: u64,
     },
@@ -163,12 +163,12 @@ pub struct Life {
     pub running: bool,
     pub stopping: bool,
     pub seat: usize,
-    pub asked: BTreeMap<u64, Asked>,
+    pub requested: BTreeMap<u64, RequestKind>,
     pub parked: Vec<Parked>,
     pub following: Following,
     pub handovers: Handovers,
     pub seen: BTreeMap<Key, Seen>,
-    /// The replicas of deleted topics. Their logs are still on disk, also if shelving them failed.
+    /// The replicas of deleted topics. Their logs are still on disk, also if trashing them failed.
     pub deleted: BTreeMap<Key, Seen>,
     /// Under which epoch it was last looked at as a leader that serves.
     pub serves: BTreeMap<Key, i32>,
@@ -199,11 +199,11 @@ pub struct Broker {
     /// What it had published when it ended.
     published: i64,
     /// When the active controller heard its last two heartbeats.
-    pub heard_of: [u64; 2],
+    pub heartbeat_times: [u64; 2],
     /// How much of each log is on its disk, as far as is known.
     pub on_disk: BTreeMap<Key, Option<Offset>>,
     /// The logs that it kept for undelete when it ended.
-    pub shelved: Vec<Key>,
+    pub trashed: Vec<Key>,
 }
 
 impl Broker {
@@ -228,16 +228,16 @@ impl Broker {
             disk_armed: false,
             frail: false,
             published: -1,
-            heard_of: [0; 2],
+            heartbeat_times: [0; 2],
             on_disk: BTreeMap::new(),
-            shelved: Vec::new(),
+            trashed: Vec::new(),
         }
     }
 
     /// The end of its logs as far as a crash leaves them: all that was written, or what is synced.
     fn remember_logs(&mut self, tail_lost: bool, durable: bool) {
         let Some(life) = &self.life else { return };
-        self.shelved = life.table.dirs()[0].log_dir.shelved().iter().map(|(key, _)| *key).collect();
+        self.trashed = life.table.dirs()[0].log_dir.trashed().iter().map(|(key, _)| *key).collect();
         for (key, seen) in life.deleted.iter().chain(&life.seen) {
             let known = match (tail_lost, durable) {
                 (false, _) => Some(seen.end),
@@ -306,14 +306,14 @@ impl World {
         self.at(soon, Event::Broker { broker: b, life, event: BrokerEvent::Heartbeat });
         let look = self.between(0, LAG_MS / 2 * MS);
         self.at(look, Event::Broker { broker: b, life, event: BrokerEvent::Isr });
-        let upkeep = BrokerEvent::Upkeep { round: 0 };
-        self.at(UPKEEP_US, Event::Broker { broker: b, life, event: upkeep });
-        self.at(UPKEEP_US, Event::Broker { broker: b, life, event: BrokerEvent::LedShards });
+        let maintenance = BrokerEvent::Maintenance { round: 0 };
+        self.at(MAINTENANCE_US, Event::Broker { broker: b, life, event: maintenance });
+        self.at(MAINTENANCE_US, Event::Broker { broker: b, life, event: BrokerEvent::LedShards });
         if self.plan.keyed_partitions > 0 {
-            let first = self.between(UPKEEP_US, 2 * UPKEEP_US);
+            let first = self.between(MAINTENANCE_US, 2 * MAINTENANCE_US);
             self.at(first, Event::Broker { broker: b, life, event: BrokerEvent::Clean });
         }
-        self.begin_holding(b);
+        self.begin_buffering(b);
         self.announce(b, end);
         self.after_broker(b);
     }
@@ -338,7 +338,7 @@ impl World {
         let entropy = Arc::clone(&broker.entropy);
         let table = Arc::new(ReplicaTable::new(broker.id, vec![dir], 16, clock, entropy));
         let incarnation = broker.entropy.uuid();
-        table.life.begin(incarnation);
+        table.incarnation_gate.begin(incarnation);
         let mut settings = |topic: &str| schema::settings_of(topic, &settings);
         loading::load_all(&table, &[state], image, 0, &mut settings);
         let delta = Delta::between(&Image::default(), image);
@@ -362,7 +362,7 @@ impl World {
             running: false,
             stopping: false,
             seat: 0,
-            asked: BTreeMap::new(),
+            requested: BTreeMap::new(),
             parked: Vec::new(),
             following: Following::default(),
             handovers: Handovers::default(),
@@ -416,8 +416,8 @@ impl World {
         let Some(life) = self.life(b).filter(|l| l.number == life) else { return };
         match event {
             BrokerEvent::Heartbeat => self.speak_up(b),
-            BrokerEvent::Unanswered { req } => self.unanswered(b, req),
-            BrokerEvent::Upkeep { round } => self.upkeep(b, round),
+            BrokerEvent::RequestTimeout { req } => self.on_request_timeout(b, req),
+            BrokerEvent::Maintenance { round } => self.maintenance(b, round),
             BrokerEvent::Metadata { offset } => self.publish(b, offset),
             BrokerEvent::Flush => {
                 life.flushing = false;
@@ -433,8 +433,8 @@ impl World {
             BrokerEvent::Propose => life.following.end_backoff(),
             BrokerEvent::Handover => self.handover_is_due(b),
             BrokerEvent::Load { kind, partition } => self.load(b, kind, partition),
-            BrokerEvent::ShareUnanswered { req } => self.share_unanswered(b, req),
-            BrokerEvent::Turn => self.turn(b),
+            BrokerEvent::ShareTimeout { req } => self.on_share_timeout(b, req),
+            BrokerEvent::FlushCycle => self.flush_buffers(b),
             BrokerEvent::Clean => self.clean(b),
             BrokerEvent::LedShards => self.look_after_led_shards(b),
             BrokerEvent::Mark { number, tick } => self.send_mark(b, number, tick),
@@ -455,7 +455,7 @@ impl World {
             Message::Read { req, key, from: offset, near } => {
                 self.serve_read(b, from, req, (key, offset), near);
             }
-            Message::Answer { req, reply } => self.answered(b, req, reply),
+            Message::Response { req, reply } => self.on_reply(b, req, reply),
             Message::Follow { req, epoch, wanted } => {
                 self.serve_follower(b, from, req, epoch, wanted);
             }
@@ -473,7 +473,7 @@ impl World {
                 self.serve_stable(b, from, req, key, offset);
             }
             Message::Call { req, wanted, .. } => self.serve_call(b, from, req, wanted),
-            Message::Called { req, answer } => self.broker_is_answered(b, req, answer),
+            Message::Called { req, shard_reply } => self.on_shard_reply(b, req, shard_reply),
             Message::Mark { req, at, call, .. } => self.serve_mark(b, from, req, at, call),
             Message::ShareFetch { req, key, member, wants, .. } => {
                 self.serve_share_fetch(b, from, req, (key, member), wants);
@@ -483,7 +483,7 @@ impl World {
             }
             Message::Sync { call } => self.serve_sync(b, from, call),
             Message::Synced { call } => self.life(b).iter().for_each(|l| call.confirm(&l.table)),
-            Message::Ask { .. }
+            Message::Request { .. }
             | Message::ShareFetched { .. }
             | Message::ShareAcked { .. }
             | Message::Produced { .. }
@@ -529,7 +529,7 @@ impl World {
 
     // ---- what drivers do
 
-    fn upkeep(&mut self, b: usize, round: u64) {
+    fn maintenance(&mut self, b: usize, round: u64) {
         let Some(life) = self.life(b) else { return };
         let (table, number) = (Arc::clone(&life.table), life.number);
         for dir in table.dirs() {
@@ -545,12 +545,12 @@ impl World {
             Work::LogStarts.run(&table);
             Work::Producers.run(&table);
         }
-        let event = BrokerEvent::Upkeep { round: round + 1 };
-        self.at(UPKEEP_US, Event::Broker { broker: b, life: number, event });
+        let event = BrokerEvent::Maintenance { round: round + 1 };
+        self.at(MAINTENANCE_US, Event::Broker { broker: b, life: number, event });
     }
 
-    /// What follows from anything that happened to a broker: answers that can leave now, syncs that
-    /// were asked for, a directory that failed, and what is to be checked.
+    /// What follows from anything that happened to a broker: responses that can be sent now,
+    /// requested syncs, a directory that failed, and what is to be checked.
     fn after_broker(&mut self, b: usize) {
         self.propose_isr(b);
         self.observe(b);
@@ -561,7 +561,7 @@ impl World {
         self.release_marks(b);
         let Some(life) = &mut self.brokers[b].life else { return };
         let number = life.number;
-        if life.flusher.is_asked() && !life.flushing {
+        if life.flusher.has_requests() && !life.flushing {
             life.flushing = true;
             let takes = self.between(200, 8 * MS);
             let event = BrokerEvent::Flush;
@@ -585,7 +585,7 @@ impl World {
         }
     }
 
-    /// What a broker's disk was asked to do.
+    /// The requests to a broker's disk.
     fn note_disk(&mut self, b: usize) {
         for line in self.brokers[b].fs.take_trace() {
             self.note(format_args!("broker {b} {line}"));

@@ -1,4 +1,4 @@
-//! What a simulated broker answers to clients: batches that wait for replicas or the disk, reads.
+//! How a simulated broker serves clients: batches that wait for replicas or the disk, reads.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use futures::channel::oneshot;
 use vltava_app::{
     base::{ErrorCode, Now, Offset},
     replica::{
-        partition::{Committed, Isolation, Receipt, Refusal, lead::Producer},
+        partition::{ApiError, Committed, Isolation, Receipt, lead::Producer},
         produce::Produced,
         table::{Acks, ReplicaTable, Slot},
         txn::VerificationGuard,
@@ -33,7 +33,7 @@ pub fn produce(
     acks: Acks,
     api_version: i16,
     now: Now,
-) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
+) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), ApiError> {
     let producer = Producer { guard, acks, api_version, may_skip_batches: true };
     let mut flushes = Vec::new();
     let mut verdict = None;
@@ -106,9 +106,12 @@ impl World {
                 }
                 self.acknowledge(b, to, req, key, receipt.base_offset, &records, all);
             }
-            Err(refusal) => {
-                self.note(format_args!("refused {req}: {:?} {:?}", refusal.code, refusal.message));
-                let result = Err(refusal.code);
+            Err(rejection) => {
+                self.note(format_args!(
+                    "refused {req}: {:?} {:?}",
+                    rejection.code, rejection.message
+                ));
+                let result = Err(rejection.code);
                 self.send(Place::Broker(b), to, Message::Produced { req, result });
             }
         }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use vltava_app::{
     base::{ErrorCode, Mutant, Offset, mutant},
     coordinator::share_state::{
-        calls::{ShareAsk, ShareReply},
+        calls::{ShareOp, ShareReply},
         persister::{ShareKey, ShareState},
     },
     node::offsets_log::SHARE_STATE_TOPIC,
@@ -23,7 +23,7 @@ use vltava_app::{
 };
 
 use crate::{
-    broker::{BrokerEvent, machine::Answer, txn_serve::Wanted},
+    broker::{BrokerEvent, machine::ShardReply, txn_serve::Wanted},
     clients::txn_clients::COORDINATOR_PARTITIONS,
     net::{Key, Message, Place},
     plan::{MS, SECOND},
@@ -31,8 +31,8 @@ use crate::{
 };
 
 pub const GROUP: &str = "sharing";
-/// A question to a share coordinator that has no answer after this long is asked again.
-const PATIENCE_US: u64 = 600 * MS;
+/// A request to a share coordinator without a reply after this long is retried.
+const WAIT_TIMEOUT_US: u64 = 600 * MS;
 /// And given up after this long.
 const GIVE_UP_US: u64 = 3 * SECOND;
 /// Looks at one partition in a row, as long as what was read is for nobody.
@@ -54,11 +54,11 @@ pub struct ShareSlot {
     acks: Vec<Ack>,
 }
 
-/// A question to a share coordinator.
-struct Asking {
+/// A request to a share coordinator.
+struct PendingShareOp {
     key: Key,
     leader_epoch: i32,
-    ask: ShareAsk,
+    op: ShareOp,
     write: Option<WriteNo>,
     /// Of a share partition that is gone.
     acks: Vec<Ack>,
@@ -70,7 +70,7 @@ struct Asking {
 pub struct Shares {
     pub slots: BTreeMap<Key, ShareSlot>,
     /// By the request that is under way.
-    asking: BTreeMap<u64, Asking>,
+    pending_op: BTreeMap<u64, PendingShareOp>,
 }
 
 /// The share partition of a partition.
@@ -78,8 +78,8 @@ pub fn share_key(key: Key) -> ShareKey {
     ShareKey { group: GROUP.into(), topic: key.0, partition: key.1 }
 }
 
-/// What members are told of a failure of the share coordinator (`table_driver`).
-fn told(code: ErrorCode) -> ErrorCode {
+/// The error that members get when the share coordinator fails (`table_driver`).
+fn member_error(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
             ErrorCode::NotLeaderOrFollower
@@ -88,7 +88,7 @@ fn told(code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Errors that pass by themselves, or by asking another broker.
+/// Errors that pass by themselves, or by trying another broker.
 const fn is_passing(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -126,11 +126,11 @@ fn acquire(
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let found = match replica.read(fetch_offset, 4096, true, isolation, now) {
-            Err(refusal) if refusal.code == ErrorCode::OffsetOutOfRange => {
+            Err(rejection) if rejection.code == ErrorCode::OffsetOutOfRange => {
                 partition.log_starts_at(replica.log.log_start_offset());
                 continue;
             }
-            found => found.map_err(|refusal| refusal.code)?,
+            found => found.map_err(|rejection| rejection.code)?,
         };
         drop(replica);
         if found.len == 0 {
@@ -203,7 +203,7 @@ impl World {
         drop(replica);
         let new = ShareSlot { leader_epoch, partition: None, acks: Vec::new() };
         life.shares.slots.insert(key, new);
-        self.ask_share(b, key, leader_epoch, ShareAsk::Read { leader_epoch }, None);
+        self.submit_share_op(b, key, leader_epoch, ShareOp::Read { leader_epoch }, None);
         Ok(())
     }
 
@@ -232,8 +232,8 @@ impl World {
         let ack = |write| Ack { write, to, req, accepts: accepted(acks) };
         match done {
             Ok(Some(write)) => waiting.push(ack(write)),
-            Ok(None) => self.tell_acked(b, key, ack(0), Ok(())),
-            Err(code) => self.tell_acked(b, key, ack(0), Err(code)),
+            Ok(None) => self.reply_to_ack(b, key, ack(0), Ok(())),
+            Err(code) => self.reply_to_ack(b, key, ack(0), Err(code)),
         }
         if done.is_ok() {
             self.note_spoken(key, acks, &member, leaves);
@@ -241,7 +241,7 @@ impl World {
         self.settle_share(b, key);
     }
 
-    fn tell_acked(&mut self, b: usize, key: Key, ack: Ack, result: Result<(), ErrorCode>) {
+    fn reply_to_ack(&mut self, b: usize, key: Key, ack: Ack, result: Result<(), ErrorCode>) {
         if result.is_ok() {
             self.note_accepted(key, &ack.accepts);
         }
@@ -255,7 +255,7 @@ impl World {
         let epoch = slot.leader_epoch;
         let begun = slot.partition.as_mut().and_then(|p| p.begin_write());
         if let Some((no, write)) = begun {
-            self.ask_share(b, key, epoch, ShareAsk::Write(write), Some(no));
+            self.submit_share_op(b, key, epoch, ShareOp::Write(write), Some(no));
         }
     }
 
@@ -291,100 +291,102 @@ impl World {
         let Some(life) = self.life(b) else { return };
         let Some(slot) = life.shares.slots.remove(&key) else { return };
         let under_way = slot.partition.as_ref().and_then(|p| p.write_under_way());
-        let asking = life.shares.asking.values_mut();
-        let mut same = asking
+        let pending_op = life.shares.pending_op.values_mut();
+        let mut same = pending_op
             .filter(|a| a.key == key && a.leader_epoch == slot.leader_epoch && a.write.is_some());
         let mut lost = Vec::new();
-        let carrier = same.next();
-        match carrier {
-            Some(asking) => {
+        let transport = same.next();
+        match transport {
+            Some(pending_op) => {
                 for ack in slot.acks {
                     let list =
-                        if under_way == Some(ack.write) { &mut asking.acks } else { &mut lost };
+                        if under_way == Some(ack.write) { &mut pending_op.acks } else { &mut lost };
                     list.push(ack);
                 }
             }
             None => lost = slot.acks,
         }
         for ack in lost {
-            self.tell_acked(b, key, ack, Err(code));
+            self.reply_to_ack(b, key, ack, Err(code));
         }
     }
 
     // ---- the way to share coordinators
 
-    fn ask_share(
+    fn submit_share_op(
         &mut self,
         b: usize,
         key: Key,
         leader_epoch: i32,
-        ask: ShareAsk,
+        op: ShareOp,
         write: Option<WriteNo>,
     ) {
         let until = self.now + GIVE_UP_US;
-        let asking = Asking { key, leader_epoch, ask, write, acks: Vec::new(), until };
-        self.send_share_ask(b, asking);
+        let pending_op = PendingShareOp { key, leader_epoch, op, write, acks: Vec::new(), until };
+        self.send_share_op(b, pending_op);
     }
 
-    fn send_share_ask(&mut self, b: usize, asking: Asking) {
+    fn send_share_op(&mut self, b: usize, pending_op: PendingShareOp) {
         let req = self.request();
-        let key = share_key(asking.key);
+        let key = share_key(pending_op.key);
         let partition = key.state_partition(COORDINATOR_PARTITIONS);
         let leader = self.leader_as_known_by(b, SHARE_STATE_TOPIC, partition);
         if let Some(leader) = leader {
-            let wanted = Wanted::Share(key, asking.ask.clone());
+            let wanted = Wanted::Share(key, pending_op.op.clone());
             let message = Message::Call { req, connection: 0, wanted };
             self.send(Place::Broker(b), Place::Broker(leader), message);
         }
         let Some(life) = self.life(b) else { return };
-        life.shares.asking.insert(req, asking);
+        life.shares.pending_op.insert(req, pending_op);
         let number = life.number;
-        let event = BrokerEvent::ShareUnanswered { req };
-        self.at(PATIENCE_US, Event::Broker { broker: b, life: number, event });
+        let event = BrokerEvent::ShareTimeout { req };
+        self.at(WAIT_TIMEOUT_US, Event::Broker { broker: b, life: number, event });
     }
 
-    /// A share coordinator has not answered, or with an error that passes.
-    pub fn share_unanswered(&mut self, b: usize, req: u64) {
+    /// A share coordinator timed out, or returned a retriable error.
+    pub fn on_share_timeout(&mut self, b: usize, req: u64) {
         let Some(life) = self.life(b) else { return };
-        let Some(asking) = life.shares.asking.remove(&req) else { return };
-        if asking.until > self.now {
-            return self.send_share_ask(b, asking);
+        let Some(pending_op) = life.shares.pending_op.remove(&req) else { return };
+        if pending_op.until > self.now {
+            return self.send_share_op(b, pending_op);
         }
-        let refused = asking.ask.refused(ErrorCode::CoordinatorNotAvailable);
-        self.share_asked(b, asking, refused);
+        let refused = pending_op.op.refused(ErrorCode::CoordinatorNotAvailable);
+        self.finish_share_op(b, pending_op, refused);
     }
 
-    /// Whether this was the answer to a question about share state.
-    pub fn share_answered(&mut self, b: usize, req: u64, answer: &Answer) -> bool {
+    /// Whether this was the reply to a share state request.
+    pub fn on_share_reply(&mut self, b: usize, req: u64, response: &ShardReply) -> bool {
         let Some(life) = self.life(b) else { return false };
         let number = life.number;
-        if !life.shares.asking.contains_key(&req) {
+        if !life.shares.pending_op.contains_key(&req) {
             return false;
         }
-        let error = answer.error();
+        let error = response.error();
         if is_passing(error) {
             let soon = self.between(20 * MS, 200 * MS);
-            let event = BrokerEvent::ShareUnanswered { req };
+            let event = BrokerEvent::ShareTimeout { req };
             self.at(soon, Event::Broker { broker: b, life: number, event });
             return true;
         }
-        let Some(asking) = self.life(b).and_then(|l| l.shares.asking.remove(&req)) else {
+        let Some(pending_op) = self.life(b).and_then(|l| l.shares.pending_op.remove(&req)) else {
             return true;
         };
-        let reply = match answer {
-            Answer::Share(reply) => reply.clone(),
-            _ => asking.ask.refused(error),
+        let reply = match response {
+            ShardReply::Share(reply) => reply.clone(),
+            _ => pending_op.op.refused(error),
         };
-        self.share_asked(b, asking, reply);
+        self.finish_share_op(b, pending_op, reply);
         true
     }
 
-    fn share_asked(&mut self, b: usize, asking: Asking, reply: ShareReply) {
-        let current = self.life(b).and_then(|l| l.shares.slots.get_mut(&asking.key));
-        let current = current.is_some_and(|s| s.leader_epoch == asking.leader_epoch);
+    fn finish_share_op(&mut self, b: usize, pending_op: PendingShareOp, reply: ShareReply) {
+        let current = self.life(b).and_then(|l| l.shares.slots.get_mut(&pending_op.key));
+        let current = current.is_some_and(|s| s.leader_epoch == pending_op.leader_epoch);
         match reply {
-            ShareReply::State(state) if current => self.share_loaded(b, asking.key, state),
-            ShareReply::Done(done) => self.share_written(b, asking, current, done.map_err(told)),
+            ShareReply::State(state) if current => self.share_loaded(b, pending_op.key, state),
+            ShareReply::Done(done) => {
+                self.share_written(b, pending_op, current, done.map_err(member_error))
+            }
             ShareReply::State(_) | ShareReply::Summary(_) => {}
         }
     }
@@ -411,14 +413,14 @@ impl World {
     fn share_written(
         &mut self,
         b: usize,
-        asking: Asking,
+        pending_op: PendingShareOp,
         current: bool,
         done: Result<(), ErrorCode>,
     ) {
-        let (key, no) = (asking.key, asking.write.unwrap_or(0));
+        let (key, no) = (pending_op.key, pending_op.write.unwrap_or(0));
         let Some(life) = self.life(b) else { return };
         let now = life.table.clock.now().mono;
-        let mut heard = asking.acks;
+        let mut heard = pending_op.acks;
         if let Some(slot) = life.shares.slots.get_mut(&key).filter(|_| current) {
             if let Some(p) = &mut slot.partition {
                 p.end_write(done.is_ok(), now);
@@ -426,7 +428,7 @@ impl World {
             heard.extend(slot.acks.extract_if(.., |ack| ack.write <= no));
         }
         for ack in heard {
-            self.tell_acked(b, key, ack, done);
+            self.reply_to_ack(b, key, ack, done);
         }
         let fenced = [
             ErrorCode::NotLeaderOrFollower,

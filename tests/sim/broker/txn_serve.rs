@@ -12,7 +12,7 @@ use vltava_app::{
         partition_for,
         runtime::machine::Machine as _,
         share_state::{
-            calls::{ShareAsk, ShareCall},
+            calls::{ShareCall, ShareOp},
             persister::ShareKey,
             shard::ShareShard,
         },
@@ -32,7 +32,7 @@ use vltava_app::{
 
 use crate::{
     broker::{
-        machine::{Answer, Waiter},
+        machine::{ShardReply, Waiter},
         serve::{Parked, produce},
     },
     net::{Key, Message, Place},
@@ -40,8 +40,8 @@ use crate::{
     world::World,
 };
 
-/// Whoever asks has given up after this long.
-const PATIENCE_US: u64 = 4 * SECOND;
+/// The requester has given up after this long.
+const WAIT_TIMEOUT_US: u64 = 4 * SECOND;
 
 /// A call to a coordinator.
 #[derive(Debug, Clone)]
@@ -49,7 +49,7 @@ pub enum Wanted {
     Txn(TxnCall),
     Group(Arc<str>, Call),
     /// To a share coordinator.
-    Share(ShareKey, ShareAsk),
+    Share(ShareKey, ShareOp),
     /// Offsets in a transaction.
     Offsets(Writer, TxnCommitCall),
 }
@@ -87,8 +87,8 @@ pub struct Stable {
     pub aborted: Vec<(i64, Offset)>,
 }
 
-/// What producers are told (`server/api/produce_txn`).
-fn told(code: ErrorCode, adds: bool) -> ErrorCode {
+/// The error for producers (`server/api/produce_txn`).
+fn producer_error(code: ErrorCode, adds: bool) -> ErrorCode {
     match code {
         ErrorCode::ConcurrentTransactions if adds => code,
         ErrorCode::NetworkException
@@ -137,12 +137,12 @@ impl World {
         }
     }
 
-    fn serve_share_state(&mut self, b: usize, waiter: Waiter, key: ShareKey, ask: ShareAsk) {
+    fn serve_share_state(&mut self, b: usize, waiter: Waiter, key: ShareKey, op: ShareOp) {
         let Some(life) = self.life(b) else { return };
         let topics = life.loader.image().topics();
         let exists = topics.partition(key.topic, key.partition).is_some();
         let partition = key.state_partition(self.count_of(b, SHARE_STATE_TOPIC).unwrap_or(1));
-        let call = ShareCall::Key { key, exists, ask };
+        let call = ShareCall::Key { key, exists, op };
         self.submit::<ShareShard>(b, partition, waiter, |shard, token, at, out| {
             shard.handle(token, call, at.now, out);
         });
@@ -186,7 +186,7 @@ impl World {
         let begun = self.slot_of(b, &what).and_then(|slot| {
             let producer = (writer.producer.id, writer.producer.epoch);
             let begun = slot.lock().begin_verification(producer, sequence, writer.adds, at.now);
-            begun.map(|guard| (slot, guard)).map_err(|refusal| refusal.code)
+            begun.map(|guard| (slot, guard)).map_err(|rejection| rejection.code)
         });
         let (slot, guard) = match begun {
             Ok((slot, Some(guard))) => (slot, guard),
@@ -195,7 +195,7 @@ impl World {
         };
         let partitions: BTreeSet<TopicPartition> =
             BTreeSet::from([(Arc::clone(&slot.topic), slot.partition)]);
-        // As whoever asks for a client of either kind.
+        // As a requester does for a client of either kind.
         let ask = AddCall {
             id: writer.id.clone(),
             producer: writer.producer,
@@ -213,24 +213,26 @@ impl World {
         let Some(life) = self.life(b) else { return };
         let verifying = &mut life.coordination.verifying;
         verifying.retain(|_, v| v.until > now_us);
-        verifying
-            .insert(req, Verifying { waiter, writer, what, guard, until: now_us + PATIENCE_US });
+        verifying.insert(
+            req,
+            Verifying { waiter, writer, what, guard, until: now_us + WAIT_TIMEOUT_US },
+        );
         let message = Message::Call { req, connection: 0, wanted: Wanted::Txn(call) };
         self.send(Place::Broker(b), Place::Broker(leader), message);
     }
 
     /// A coordinator's word, or a leader's about a marker.
-    pub fn broker_is_answered(&mut self, b: usize, req: u64, answer: Answer) {
-        if self.mark_answered(b, req, &answer) || self.share_answered(b, req, &answer) {
+    pub fn on_shard_reply(&mut self, b: usize, req: u64, reply: ShardReply) {
+        if self.on_marker_reply(b, req, &reply) || self.on_share_reply(b, req, &reply) {
             return;
         }
         let Some(life) = self.life(b) else { return };
         let Some(v) = life.coordination.verifying.remove(&req) else { return };
-        let code = match &answer {
-            Answer::Txn(TxnReply::Verified(Ok(found))) if found.iter().any(|(_, has)| !has) => {
+        let code = match &reply {
+            ShardReply::Txn(TxnReply::Verified(Ok(found))) if found.iter().any(|(_, has)| !has) => {
                 ErrorCode::InvalidTxnState
             }
-            answer => answer.error(),
+            reply => reply.error(),
         };
         match code {
             ErrorCode::None => self.append_in_txn(b, v.waiter, &v.writer, v.what, Some(v.guard)),
@@ -248,7 +250,7 @@ impl World {
     ) {
         let message = match what {
             What::Batch(..) => {
-                Message::Produced { req: w.req, result: Err(told(code, writer.adds)) }
+                Message::Produced { req: w.req, result: Err(producer_error(code, writer.adds)) }
             }
             What::Offsets(..) => {
                 let code = match code {
@@ -256,7 +258,7 @@ impl World {
                     ErrorCode::NotLeaderOrFollower => ErrorCode::NotCoordinator,
                     code => code,
                 };
-                Message::Called { req: w.req, answer: Answer::Refused(code) }
+                Message::Called { req: w.req, shard_reply: ShardReply::Rejected(code) }
             }
         };
         self.send(Place::Broker(b), w.to, message);
@@ -287,7 +289,7 @@ impl World {
                 let done = slot.and_then(|slot| {
                     let table = &life.table;
                     let done = produce(table, &slot, records, guard, Acks::All, version, at.now);
-                    done.map_err(|refusal| refusal.code)
+                    done.map_err(|rejection| rejection.code)
                 });
                 match done {
                     Ok((receipt, Some(wait))) => {

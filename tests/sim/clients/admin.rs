@@ -1,4 +1,4 @@
-//! The controller's client: it sees to it that the topics are there, and asks for changes.
+//! The controller's client: it ensures that the topics exist, and requests changes.
 
 use std::sync::Arc;
 
@@ -66,12 +66,12 @@ impl World {
         let req = self.request();
         let seat = self.quorum.leader.unwrap_or_else(|| self.rng.below(SEATS));
         let command = Command::Submit(command);
-        self.note_asked(req, &command);
-        self.send(Place::Client(client), Place::Seat(seat), Message::Ask { req, command });
+        self.note_request(req, &command);
+        self.send(Place::Client(client), Place::Seat(seat), Message::Request { req, command });
     }
 
-    /// Asks for some change of the cluster.
-    pub fn one_asks_for_a_change(&mut self) {
+    /// Requests some change of the cluster.
+    pub fn request_some_change(&mut self) {
         let (client, n) = (0, self.rng.below(9));
         let image = Arc::clone(self.quorum.image());
         let Some(topic) = image.topics().by_name(TOPIC) else { return };

@@ -22,7 +22,7 @@ use vltava_app::{
 };
 
 use crate::{
-    broker::{led_shards::GROUP_SESSION_MS, machine::Answer, txn_serve::Wanted},
+    broker::{led_shards::GROUP_SESSION_MS, machine::ShardReply, txn_serve::Wanted},
     clients::{Client, TOPIC, members::Term, txn_clients::COORDINATOR_PARTITIONS},
     net::{Message, Place},
     plan::{MS, SECOND},
@@ -30,11 +30,11 @@ use crate::{
 };
 
 const GROUP: &str = "classic";
-/// A request without an answer is given up after this long; a join waits for the others.
-const PATIENCE_US: u64 = SECOND;
-const JOIN_PATIENCE_US: u64 = 4 * SECOND;
+/// A request times out after this long; a join waits for the others.
+const WAIT_TIMEOUT_US: u64 = SECOND;
+const JOIN_TIMEOUT_US: u64 = 4 * SECOND;
 const REBALANCE_MS: i32 = 2_500;
-/// Within this time after its last heartbeat that was answered, nobody can think that a member is
+/// Within this time after its last acknowledged heartbeat, nobody can think that a member is
 /// gone. A SyncGroup to a stable group does not count, as in Kafka.
 const SURE_US: u64 = GROUP_SESSION_MS as u64 * 3 / 4 * MS;
 /// Commits that each member must get through once all faults are over.
@@ -61,7 +61,7 @@ pub struct ClassicMember {
     leads_for: Option<usize>,
     owned: BTreeSet<PartitionId>,
     positions: BTreeMap<PartitionId, Offset>,
-    asked: Option<(u64, u64, What)>,
+    in_flight: Option<(u64, u64, What)>,
     connections: BTreeMap<usize, u64>,
     leader: Option<usize>,
     rest_until: u64,
@@ -84,7 +84,7 @@ impl ClassicMember {
     pub fn die(&mut self) {
         self.rejoin();
         self.id = "".into();
-        self.asked = None;
+        self.in_flight = None;
     }
 }
 
@@ -99,7 +99,7 @@ impl World {
                 leads_for: None,
                 owned: BTreeSet::new(),
                 positions: BTreeMap::new(),
-                asked: None,
+                in_flight: None,
                 connections: BTreeMap::new(),
                 leader: None,
                 rest_until: 0,
@@ -117,13 +117,13 @@ impl World {
 
     pub fn take_classic_part(&mut self, client: usize, m: &mut ClassicMember) -> u64 {
         let pause = self.between(20 * MS, 120 * MS);
-        if let Some((_, since, what)) = m.asked {
-            let patience = if what == What::Join { JOIN_PATIENCE_US } else { PATIENCE_US };
+        if let Some((_, since, what)) = m.in_flight {
+            let patience = if what == What::Join { JOIN_TIMEOUT_US } else { WAIT_TIMEOUT_US };
             if since + patience < self.now {
                 for connection in std::mem::take(&mut m.connections).into_values() {
                     self.break_connection(connection);
                 }
-                (m.asked, m.leader) = (None, None);
+                (m.in_flight, m.leader) = (None, None);
                 if what == What::Sync {
                     m.rejoin();
                 }
@@ -138,7 +138,7 @@ impl World {
             return pause;
         }
         if m.leader.is_none() {
-            m.leader = self.ask_leader(client, key, false);
+            m.leader = self.find_leader(client, key, false);
         }
         let Some(leader) = m.leader else { return pause };
         if self.brokers[leader].life.is_none() {
@@ -150,7 +150,7 @@ impl World {
         }
         let Some((what, call)) = self.next_classic_call(m) else { return pause };
         let req = self.request();
-        m.asked = Some((req, self.now, what));
+        m.in_flight = Some((req, self.now, what));
         let connection = self.connect(&mut m.connections, leader);
         let message = Message::Call { req, connection, wanted: Wanted::Group(GROUP.into(), call) };
         self.send(Place::Client(client), Place::Broker(leader), message);
@@ -240,14 +240,14 @@ impl World {
         Some((what, call))
     }
 
-    pub fn classic_hears(&mut self, client: usize, m: &mut ClassicMember, req: u64, a: Answer) {
-        let Some((asked, since, what)) = m.asked else { return };
+    pub fn classic_hears(&mut self, client: usize, m: &mut ClassicMember, req: u64, a: ShardReply) {
+        let Some((asked, since, what)) = m.in_flight else { return };
         if asked != req {
             return;
         }
-        m.asked = None;
+        m.in_flight = None;
         match (what, a.error(), a) {
-            (What::Join, ErrorCode::None, Answer::Group(Reply::Join(reply))) => {
+            (What::Join, ErrorCode::None, ShardReply::Group(Reply::Join(reply))) => {
                 (m.id, m.generation) = (reply.member_id.clone(), reply.generation);
                 m.next = Some(What::Sync);
                 m.shares = if reply.leader == reply.member_id {
@@ -257,10 +257,10 @@ impl World {
                     Vec::new()
                 };
             }
-            (What::Join, ErrorCode::MemberIdRequired, Answer::Group(Reply::Join(reply))) => {
+            (What::Join, ErrorCode::MemberIdRequired, ShardReply::Group(Reply::Join(reply))) => {
                 m.id = reply.member_id;
             }
-            (What::Sync, ErrorCode::None, Answer::Group(Reply::Sync(reply))) => {
+            (What::Sync, ErrorCode::None, ShardReply::Group(Reply::Sync(reply))) => {
                 m.next = None;
                 m.owned = reply.assignment.iter().map(|b| PartitionId::from(*b)).collect();
                 m.beat_at = since;
@@ -270,7 +270,7 @@ impl World {
                 m.beat_at = since;
                 self.sure_of_classic(client, m, since);
             }
-            (What::Fetch, ErrorCode::None, Answer::Group(Reply::Fetch(reply))) => {
+            (What::Fetch, ErrorCode::None, ShardReply::Group(Reply::Fetch(reply))) => {
                 let all = reply.topics.iter().flat_map(|t| &t.partitions);
                 for p in all.filter(|p| p.error == ErrorCode::None) {
                     m.positions.insert(p.partition, p.offset.max(0));

@@ -14,8 +14,8 @@ use crate::{
 
 /// The compacted topic.
 pub const KEYED_TOPIC: &str = "c";
-/// A request without an answer is given up after this long.
-const PATIENCE_US: u64 = 2 * SECOND;
+/// A request times out after this long.
+const WAIT_TIMEOUT_US: u64 = 2 * SECOND;
 
 /// One reader of one partition.
 pub struct KeyedReader {
@@ -53,7 +53,7 @@ impl World {
         let slower = if self.healing_since.is_some() { 1 } else { 10 };
         let pause = self.between(20 * MS, 100 * MS) / 10 * slower;
         let Some(key) = self.key_in(KEYED_TOPIC, r.partition) else { return pause };
-        if r.waits.is_some_and(|(_, since)| since + PATIENCE_US < self.now) {
+        if r.waits.is_some_and(|(_, since)| since + WAIT_TIMEOUT_US < self.now) {
             (r.waits, r.leader) = (None, None);
         }
         if r.waits.is_some() {
@@ -63,7 +63,7 @@ impl World {
             r.position = 0;
         }
         if r.leader.is_none() {
-            r.leader = self.ask_leader(client, key, r.near);
+            r.leader = self.find_leader(client, key, r.near);
         }
         let Some(leader) = r.leader else { return pause };
         let req = self.request();

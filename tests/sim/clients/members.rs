@@ -1,5 +1,5 @@
 //! Members of a consumer group (KIP-848): they join, die and return, take and give back partitions,
-//! and commit how far they are. At times they ask for an offset without membership, as tools do.
+//! and commit how far they are. At times they fetch an offset without membership, as tools do.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,7 +21,7 @@ use vltava_app::{
 };
 
 use crate::{
-    broker::{led_shards::GROUP_SESSION_MS, machine::Answer, txn_serve::Wanted},
+    broker::{led_shards::GROUP_SESSION_MS, machine::ShardReply, txn_serve::Wanted},
     clients::{
         Client, TOPIC,
         txn_clients::{COORDINATOR_PARTITIONS, TXN_TOPIC},
@@ -33,14 +33,14 @@ use crate::{
 };
 
 const GROUP: &str = "members";
-/// A request without an answer is given up after this long.
-const PATIENCE_US: u64 = SECOND;
-/// Within this time after it asked last and was answered, nobody can think that a member is gone.
+/// A request times out after this long.
+const WAIT_TIMEOUT_US: u64 = SECOND;
+/// Within this time after it sent its last acknowledged request, nobody can think a member is gone.
 const SURE_US: u64 = GROUP_SESSION_MS as u64 * 3 / 4 * MS;
 /// Commits that each member must get through once all faults are over.
 const FRESH: usize = 2;
 
-/// What is asked.
+/// The request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum What {
     Heartbeat,
@@ -56,7 +56,7 @@ enum What {
     },
 }
 
-/// The leader epochs in which an answer to a heartbeat holds.
+/// The leader epochs in which a heartbeat reply is valid.
 ///
 /// A deposed coordinator expires its members, without committing that. Until its successor has
 /// committed a record, a later election can still choose that log, as in Kafka. No design can rule
@@ -78,14 +78,14 @@ pub struct Member {
     owned: Partitions,
     positions: BTreeMap<(Uuid, PartitionId), Offset>,
     may_use: Partitions,
-    /// An answer may be lost: it says all, and so is told all.
+    /// A response may be lost: it sends, and so receives, all fields.
     says_all: bool,
-    asked: Option<(u64, u64, What)>,
+    in_flight: Option<(u64, u64, What)>,
     connections: BTreeMap<usize, u64>,
     leader: Option<usize>,
     rest_until: u64,
-    /// When it sent the last heartbeat that was answered; and the last that was answered by who
-    /// coordinates the group indeed.
+    /// When it sent the last heartbeat that got a reply; and the last that got one from the
+    /// group's actual coordinator.
     beat_at: u64,
     sure_since: u64,
     sure_in: Term,
@@ -108,7 +108,7 @@ impl Member {
     pub fn die(&mut self) {
         self.forget();
         self.lives += 1;
-        self.asked = None;
+        self.in_flight = None;
     }
 
     /// Gives back what it may not use.
@@ -135,7 +135,7 @@ impl World {
                 positions: BTreeMap::new(),
                 may_use: Partitions::new(),
                 says_all: false,
-                asked: None,
+                in_flight: None,
                 connections: BTreeMap::new(),
                 leader: None,
                 rest_until: 0,
@@ -151,12 +151,12 @@ impl World {
     pub fn take_part(&mut self, client: usize, m: &mut Member) -> u64 {
         let pause = self.between(20 * MS, 150 * MS);
         let healing = self.healing_since.is_some();
-        if let Some((_, since, _)) = m.asked {
-            if since + PATIENCE_US < self.now {
+        if let Some((_, since, _)) = m.in_flight {
+            if since + WAIT_TIMEOUT_US < self.now {
                 for connection in std::mem::take(&mut m.connections).into_values() {
                     self.break_connection(connection);
                 }
-                (m.asked, m.leader, m.says_all) = (None, None, true);
+                (m.in_flight, m.leader, m.says_all) = (None, None, true);
             }
             return pause;
         }
@@ -168,7 +168,7 @@ impl World {
             return pause;
         };
         if m.leader.is_none() {
-            m.leader = self.ask_leader(client, key, false);
+            m.leader = self.find_leader(client, key, false);
         }
         let Some(leader) = m.leader else { return pause };
         if self.brokers[leader].life.is_none() {
@@ -179,7 +179,7 @@ impl World {
         let due = m.beat_at + 200 * MS < self.now;
         let looks = if self.rng.one_in(4) { self.some_used(m) } else { None };
         let (what, call) = if let Some(at) = looks {
-            // A coordinator that was deposed may not know what the next one was told.
+            // A deposed coordinator may not know what its successor received.
             let known = self.oracle.floors.get(&self.number_of(at)).copied();
             let floor = known.filter(|_| self.coordinates(m.leader, GROUP)).unwrap_or(-1);
             (What::Look { floor }, self.fetch_position(None, at))
@@ -200,7 +200,7 @@ impl World {
             return pause;
         };
         let req = self.request();
-        m.asked = Some((req, self.now, what));
+        m.in_flight = Some((req, self.now, what));
         let wanted = Wanted::Group(GROUP.into(), call);
         let connection = self.connect(&mut m.connections, leader);
         let message = Message::Call { req, connection, wanted };
@@ -276,22 +276,26 @@ impl World {
         })
     }
 
-    pub fn member_hears(&mut self, client: usize, m: &mut Member, req: u64, answer: Answer) {
-        let Some((asked, since, what)) = m.asked else { return };
+    pub fn member_hears(&mut self, client: usize, m: &mut Member, req: u64, response: ShardReply) {
+        let Some((asked, since, what)) = m.in_flight else { return };
         if asked != req {
             return;
         }
-        m.asked = None;
-        match (what, answer.error(), answer) {
-            (What::Heartbeat, ErrorCode::None, Answer::Group(Reply::ConsumerHeartbeat(reply))) => {
+        m.in_flight = None;
+        match (what, response.error(), response) {
+            (
+                What::Heartbeat,
+                ErrorCode::None,
+                ShardReply::Group(Reply::ConsumerHeartbeat(reply)),
+            ) => {
                 m.beat_at = since;
                 if self.coordinates(m.leader, GROUP) {
                     (m.sure_since, m.sure_in) = (since, self.term_of(GROUP));
                 }
-                self.told_by_group(m, reply);
+                self.on_group_reply(m, reply);
                 self.check_users(client, m);
             }
-            (What::Fetch, ErrorCode::None, Answer::Group(Reply::Fetch(reply))) => {
+            (What::Fetch, ErrorCode::None, ShardReply::Group(Reply::Fetch(reply))) => {
                 for topic in reply.topics {
                     for p in topic.partitions {
                         if p.error == ErrorCode::None {
@@ -301,7 +305,7 @@ impl World {
                     }
                 }
             }
-            (What::Look { floor }, ErrorCode::None, Answer::Group(Reply::Fetch(reply))) => {
+            (What::Look { floor }, ErrorCode::None, ShardReply::Group(Reply::Fetch(reply))) => {
                 let found = reply.topics[0].partitions[0].offset;
                 if found < floor {
                     let text = format!("{GROUP} is given {found}; {floor} was committed before");
@@ -329,7 +333,7 @@ impl World {
         }
     }
 
-    /// For how long the answer of the group's coordinator holds.
+    /// How long the reply of the group's coordinator is valid.
     pub fn term_of(&self, group: &str) -> Term {
         let Some((key, epoch)) = self.coordinator_epoch(group) else { return Term::Any };
         let last = self.oracle.committed.get(&key).and_then(|records| records.last());
@@ -356,8 +360,8 @@ impl World {
         partition.and_then(|p| p.leader).map(|l| self.index_of(l)) == broker
     }
 
-    /// A group tells a member where it stands and what it may use.
-    fn told_by_group(&mut self, m: &mut Member, reply: ConsumerHeartbeatReply) {
+    /// A group sends a member its status and what it may use.
+    fn on_group_reply(&mut self, m: &mut Member, reply: ConsumerHeartbeatReply) {
         (m.joined, m.epoch, m.says_all) = (true, reply.epoch, false);
         if let Some(may_use) = reply.assignment {
             // It takes at once, and gives back later: what it says that it has is never too little.

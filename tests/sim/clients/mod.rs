@@ -1,5 +1,5 @@
-//! Clients: producers that are idempotent and never give up unless told to, consumers that read
-//! every partition from its beginning, and one that asks the controller for topics.
+//! Clients: idempotent producers that never give up unless instructed to, consumers that read
+//! every partition from its beginning, and one that requests topics from the controller.
 
 pub mod admin;
 pub mod classic_members;
@@ -17,7 +17,7 @@ use vltava_app::{
 };
 
 use crate::{
-    broker::machine::Answer,
+    broker::machine::ShardReply,
     clients::{
         classic_members::ClassicMember,
         keyed::KeyedReader,
@@ -33,8 +33,8 @@ use crate::{
 };
 
 pub const TOPIC: &str = "t";
-/// A request without an answer is given up after this long.
-const PATIENCE_US: u64 = 2 * SECOND;
+/// A request times out after this long.
+const WAIT_TIMEOUT_US: u64 = 2 * SECOND;
 /// Batches that each producer must get through once all faults are over.
 const FRESH: usize = 2;
 /// Beyond the ids that the controller gives.
@@ -51,7 +51,7 @@ struct Batch {
     number: usize,
     sequence: i32,
     records: Bytes,
-    /// All attempts; the last is the one whose refusal counts.
+    /// All attempts; only the last one's rejection counts.
     reqs: Vec<u64>,
     sent_at: u64,
 }
@@ -156,7 +156,7 @@ impl World {
 
     /// Whom some broker that can be reached names as the leader, or with `near` as some replica: it
     /// may be out of date.
-    pub fn ask_leader(&mut self, client: usize, key: Key, near: bool) -> Option<usize> {
+    pub fn find_leader(&mut self, client: usize, key: Key, near: bool) -> Option<usize> {
         let b = self.rng.below(self.brokers.len());
         let (me, it) = (Place::Client(client), Place::Broker(b));
         if self.net.is_cut(me, it) || self.net.is_cut(it, me) {
@@ -205,27 +205,27 @@ impl World {
             (Client::Share(m), Message::ShareAcked { req, result }) => {
                 self.share_acked(m, req, result);
             }
-            (Client::Share(m), Message::Called { req, answer }) => {
-                self.share_begun(m, req, &answer);
+            (Client::Share(m), Message::Called { req, shard_reply }) => {
+                self.share_begun(m, req, &shard_reply);
             }
             (Client::Keyed(r), Message::ReadBack { req, result }) => {
                 self.keyed_read(r, req, result);
             }
-            (Client::Transactional(t), Message::Called { req, answer }) => {
-                self.transactional_hears(t, req, answer);
+            (Client::Transactional(t), Message::Called { req, shard_reply }) => {
+                self.transactional_hears(t, req, shard_reply);
             }
             (Client::Transactional(t), Message::Produced { req, result }) => {
                 let code = result.err().unwrap_or_default();
-                self.transactional_hears(t, req, Answer::Refused(code));
+                self.transactional_hears(t, req, ShardReply::Rejected(code));
             }
             (Client::Stable(r), Message::StableBack { req, result }) => {
                 self.stable_read(r, req, result);
             }
-            (Client::Member(m), Message::Called { req, answer }) => {
-                self.member_hears(client, m, req, answer);
+            (Client::Member(m), Message::Called { req, shard_reply }) => {
+                self.member_hears(client, m, req, shard_reply);
             }
-            (Client::Classic(m), Message::Called { req, answer }) => {
-                self.classic_hears(client, m, req, answer);
+            (Client::Classic(m), Message::Called { req, shard_reply }) => {
+                self.classic_hears(client, m, req, shard_reply);
             }
             _ => {}
         }
@@ -238,12 +238,12 @@ impl World {
         let pause = p.pause_us / 2 + self.between(0, p.pause_us);
         let Some(key) = self.key_in(p.topic, p.partition) else { return pause };
         if p.leader.is_none() {
-            p.leader = self.ask_leader(client, key, false);
+            p.leader = self.find_leader(client, key, false);
             p.connection = self.request();
         }
         let Some(leader) = p.leader else { return pause };
         let waits = p.resend_at.is_none();
-        if waits && p.window.iter().any(|b| b.sent_at + PATIENCE_US < self.now) {
+        if waits && p.window.iter().any(|b| b.sent_at + WAIT_TIMEOUT_US < self.now) {
             p.leader = None;
             p.resend_at.get_or_insert(self.now);
             return 20 * MS;
@@ -318,7 +318,7 @@ impl World {
             }
             Err(_) if p.window[n].reqs.last() != Some(&req) => {}
             Err(ErrorCode::OutOfOrderSequenceNumber) if n == 0 && p.out_of_order > 8 => {
-                // With acks=1 what it was told may be gone with a leader.
+                // With acks=1 acknowledged records may go with a leader.
                 self.give_up(p);
             }
             Err(code) => {
@@ -338,7 +338,7 @@ impl World {
         }
     }
 
-    /// Begins anew under the next epoch. What is under way may or may not be written.
+    /// Restarts under the next epoch. What is in flight may or may not be written.
     fn give_up(&mut self, p: &mut Producer) {
         p.window.clear();
         (p.resend_at, p.leader, p.out_of_order) = (None, None, 0);
@@ -376,19 +376,19 @@ impl World {
         // would need longer for a log of small segments than the cluster has to heal.
         let is_behind = c.position < self.oracle.committed_end(key);
         let pause = if is_behind && self.healing_since.is_some() { pause / 4 } else { pause };
-        if c.waits.is_some_and(|(_, since)| since + PATIENCE_US < self.now) {
+        if c.waits.is_some_and(|(_, since)| since + WAIT_TIMEOUT_US < self.now) {
             (c.waits, c.leader) = (None, None);
         }
         if c.waits.is_some() {
             return pause;
         }
-        // What was deleted must not come back for whoever begins anew.
+        // What was deleted must not come back for whoever starts over.
         let deletes = self.oracle.deleted.contains_key(&key);
         if deletes && self.healing_since.is_none() && self.rng.one_in(40) {
             c.position = 0;
         }
         if c.leader.is_none() {
-            c.leader = self.ask_leader(client, key, c.near);
+            c.leader = self.find_leader(client, key, c.near);
         }
         let Some(leader) = c.leader else { return pause };
         let req = self.request();

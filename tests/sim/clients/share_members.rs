@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use vltava_app::{
     base::ErrorCode,
-    coordinator::share_state::calls::ShareAsk,
+    coordinator::share_state::calls::ShareOp,
     node::offsets_log::SHARE_STATE_TOPIC,
     share::{
         acknowledge::{AckBatch, AckType},
@@ -13,15 +13,15 @@ use vltava_app::{
 };
 
 use crate::{
-    broker::{machine::Answer, share_serve::share_key, txn_serve::Wanted},
+    broker::{machine::ShardReply, share_serve::share_key, txn_serve::Wanted},
     clients::{Client, txn_clients::COORDINATOR_PARTITIONS},
     net::{Key, Message, Place},
     plan::{MS, SECOND},
     world::World,
 };
 
-/// A request without an answer is given up after this long.
-const PATIENCE_US: u64 = SECOND;
+/// A request times out after this long.
+const WAIT_TIMEOUT_US: u64 = SECOND;
 
 /// One member.
 pub struct ShareMember {
@@ -29,8 +29,8 @@ pub struct ShareMember {
     lives: usize,
     /// What it has, and from whom.
     has: Vec<(Key, Acquired)>,
-    asked: Option<(u64, u64)>,
-    /// The partition whose state it has set anew.
+    in_flight: Option<(u64, u64)>,
+    /// The partition whose state it has reset.
     begins: Option<Key>,
     leaders: BTreeMap<Key, usize>,
     connections: BTreeMap<usize, u64>,
@@ -46,7 +46,7 @@ impl ShareMember {
     pub fn die(&mut self) {
         self.has.clear();
         self.lives += 1;
-        self.asked = None;
+        self.in_flight = None;
     }
 }
 
@@ -57,7 +57,7 @@ impl World {
                 number,
                 lives: 0,
                 has: Vec::new(),
-                asked: None,
+                in_flight: None,
                 begins: None,
                 leaders: BTreeMap::new(),
                 connections: BTreeMap::new(),
@@ -79,12 +79,12 @@ impl World {
         // What has piled up must be done with in time.
         let slowest = if self.healing_since.is_some() { 12 } else { 80 };
         let pause = self.between(5 * MS, slowest * MS);
-        if let Some((_, since)) = m.asked {
-            if since + PATIENCE_US < self.now {
+        if let Some((_, since)) = m.in_flight {
+            if since + WAIT_TIMEOUT_US < self.now {
                 for connection in std::mem::take(&mut m.connections).into_values() {
                     self.break_connection(connection);
                 }
-                (m.asked, m.begins) = (None, None);
+                (m.in_flight, m.begins) = (None, None);
                 m.leaders.clear();
             }
             return pause;
@@ -107,12 +107,12 @@ impl World {
         };
         let place = share_key(key).state_partition(COORDINATOR_PARTITIONS);
         let Some(change) = self.key_in(SHARE_STATE_TOPIC, place) else { return true };
-        let Some(broker) = self.ask_leader(client, change, false) else { return true };
+        let Some(broker) = self.find_leader(client, change, false) else { return true };
         let connection = self.connect(&mut m.connections, broker);
         let req = self.request();
-        let ask = ShareAsk::Initialize { state_epoch: 1, start_offset: -1 };
+        let ask = ShareOp::Initialize { state_epoch: 1, start_offset: -1 };
         let wanted = Wanted::Share(share_key(key), ask);
-        (m.asked, m.begins) = (Some((req, self.now)), Some(key));
+        (m.in_flight, m.begins) = (Some((req, self.now)), Some(key));
         let message = Message::Call { req, connection, wanted };
         self.send(Place::Client(client), Place::Broker(broker), message);
         true
@@ -120,7 +120,7 @@ impl World {
 
     fn leader_for(&mut self, client: usize, m: &mut ShareMember, key: Key) -> Option<(usize, u64)> {
         let known = m.leaders.get(&key).copied();
-        let leader = known.or_else(|| self.ask_leader(client, key, false))?;
+        let leader = known.or_else(|| self.find_leader(client, key, false))?;
         m.leaders.insert(key, leader);
         Some((leader, self.connect(&mut m.connections, leader)))
     }
@@ -138,7 +138,7 @@ impl World {
         let max_records = i32::try_from(1 + self.rng.below(most)).unwrap();
         let mode = [AcquireMode::BatchOptimized, AcquireMode::RecordLimit][self.rng.below(2)];
         let (req, member) = (self.request(), m.id());
-        m.asked = Some((req, self.now));
+        m.in_flight = Some((req, self.now));
         let wants = (max_records, mode);
         let message = Message::ShareFetch { req, connection, key, member, wants };
         self.send(Place::Client(client), Place::Broker(leader), message);
@@ -177,7 +177,7 @@ impl World {
         }
         let leaves = !healing && self.rng.one_in(12);
         let (req, member) = (self.request(), m.id());
-        m.asked = Some((req, self.now));
+        m.in_flight = Some((req, self.now));
         let message = Message::ShareAck { req, connection, key, member, acks, leaves };
         self.send(Place::Client(client), Place::Broker(leader), message);
         if leaves {
@@ -192,10 +192,10 @@ impl World {
         key: Key,
         result: Result<Vec<Acquired>, ErrorCode>,
     ) {
-        if m.asked.is_none_or(|(asked, _)| asked != req) {
+        if m.in_flight.is_none_or(|(asked, _)| asked != req) {
             return;
         }
-        m.asked = None;
+        m.in_flight = None;
         match result {
             Ok(acquired) => m.has.extend(acquired.into_iter().map(|a| (key, a))),
             Err(_) => _ = m.leaders.remove(&key),
@@ -203,21 +203,21 @@ impl World {
     }
 
     pub fn share_acked(&mut self, m: &mut ShareMember, req: u64, result: Result<(), ErrorCode>) {
-        if m.asked.is_none_or(|(asked, _)| asked != req) {
+        if m.in_flight.is_none_or(|(asked, _)| asked != req) {
             return;
         }
-        m.asked = None;
+        m.in_flight = None;
         if result.is_err() {
             m.leaders.clear();
         }
     }
 
-    pub fn share_begun(&mut self, m: &mut ShareMember, req: u64, answer: &Answer) {
-        if m.asked.is_none_or(|(asked, _)| asked != req) {
+    pub fn share_begun(&mut self, m: &mut ShareMember, req: u64, reply: &ShardReply) {
+        if m.in_flight.is_none_or(|(asked, _)| asked != req) {
             return;
         }
-        m.asked = None;
-        if let (Some(key), ErrorCode::None) = (m.begins.take(), answer.error()) {
+        m.in_flight = None;
+        if let (Some(key), ErrorCode::None) = (m.begins.take(), reply.error()) {
             self.oracle.shares.begun.insert(key);
         }
     }

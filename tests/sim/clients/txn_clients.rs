@@ -27,7 +27,7 @@ use vltava_app::{
 
 use crate::{
     broker::{
-        machine::Answer,
+        machine::ShardReply,
         txn_serve::{Stable, Wanted, Writer},
     },
     clients::{Client, TOPIC},
@@ -42,10 +42,10 @@ use crate::{
 pub const TXN_TOPIC: &str = "x";
 /// Partitions of each topic of a coordinator.
 pub const COORDINATOR_PARTITIONS: i32 = 2;
-/// A request without an answer is given up after this long.
 /// A reader that is further behind needs seconds to catch up.
 const BACKLOG: Offset = 1000;
-const PATIENCE_US: u64 = SECOND;
+/// A request times out after this long.
+const WAIT_TIMEOUT_US: u64 = SECOND;
 /// Transactions that each producer must commit once all faults are over.
 const FRESH: usize = 2;
 
@@ -73,7 +73,7 @@ pub struct Transactional {
     number: u64,
     sequences: BTreeMap<Key, i32>,
     steps: VecDeque<Step>,
-    asked: Option<(u64, u64)>,
+    in_flight: Option<(u64, u64)>,
     connections: BTreeMap<usize, u64>,
     leaders: BTreeMap<Key, usize>,
     rest_until: u64,
@@ -109,7 +109,7 @@ impl World {
                 number: 0,
                 sequences: BTreeMap::new(),
                 steps: VecDeque::new(),
-                asked: None,
+                in_flight: None,
                 connections: BTreeMap::new(),
                 leaders: BTreeMap::new(),
                 rest_until: 0,
@@ -134,13 +134,13 @@ impl World {
         if healing && t.zombie {
             return SECOND;
         }
-        if let Some((req, since)) = t.asked {
-            if since + PATIENCE_US < self.now {
+        if let Some((req, since)) = t.in_flight {
+            if since + WAIT_TIMEOUT_US < self.now {
                 self.note(format_args!("{} gives up {req}", t.id));
                 for connection in std::mem::take(&mut t.connections).into_values() {
                     self.break_connection(connection);
                 }
-                t.asked = None;
+                t.in_flight = None;
                 t.leaders.clear();
             }
             return pause;
@@ -219,7 +219,7 @@ impl World {
         };
         let Some(home) = home else { return };
         let known = t.leaders.get(&home).copied();
-        let Some(leader) = known.or_else(|| self.ask_leader(client, home, false)) else { return };
+        let Some(leader) = known.or_else(|| self.find_leader(client, home, false)) else { return };
         t.leaders.insert(home, leader);
         if self.brokers[leader].life.is_none() {
             // Its connection is refused.
@@ -228,7 +228,7 @@ impl World {
         }
         let to = Place::Broker(leader);
         let (req, id, producer) = (self.request(), t.id.clone(), t.producer);
-        t.asked = Some((req, self.now));
+        t.in_flight = Some((req, self.now));
         let client_version = if t.adds { 2 } else { 0 };
         let writer = Writer { id: id.clone(), producer, adds: t.adds };
         // Whoever takes a new epoch for each transaction needs no order of what it sends.
@@ -244,7 +244,7 @@ impl World {
             }
             Step::End(commit) => {
                 if commit {
-                    self.oracle.histories.asked.insert(t.number, true);
+                    self.oracle.histories.requested.insert(t.number, true);
                 }
                 Wanted::Txn(TxnCall::End(EndCall { id, producer, commit, client_version }))
             }
@@ -296,21 +296,21 @@ impl World {
         }
     }
 
-    pub fn transactional_hears(&mut self, t: &mut Transactional, req: u64, answer: Answer) {
-        if t.asked.is_none_or(|(asked, _)| asked != req) {
+    pub fn transactional_hears(&mut self, t: &mut Transactional, req: u64, response: ShardReply) {
+        if t.in_flight.is_none_or(|(asked, _)| asked != req) {
             return;
         }
-        t.asked = None;
+        t.in_flight = None;
         let Some(step) = t.steps.front().cloned() else { return };
-        let mut code = answer.error();
-        if let Answer::Group(Reply::Fetch(reply)) = &answer {
+        let mut code = response.error();
+        if let ShardReply::Group(Reply::Fetch(reply)) = &response {
             let all = reply.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error);
             code = all.into_iter().find(|e| *e != ErrorCode::None).unwrap_or(code);
         }
         match code {
             ErrorCode::None => {
                 t.steps.pop_front();
-                self.step_done(t, step, answer);
+                self.step_done(t, step, response);
             }
             ErrorCode::ConcurrentTransactions | ErrorCode::UnstableOffsetCommit => {
                 t.rest_until = self.now + self.between(10 * MS, 60 * MS);
@@ -329,17 +329,17 @@ impl World {
         }
     }
 
-    /// It begins anew; whatever is open is to be aborted.
+    /// It restarts; whatever is open is to be aborted.
     pub fn abandon(&mut self, t: &mut Transactional) {
         t.ready = false;
-        t.asked = None;
+        t.in_flight = None;
         t.steps.clear();
     }
 
-    fn step_done(&mut self, t: &mut Transactional, step: Step, answer: Answer) {
+    fn step_done(&mut self, t: &mut Transactional, step: Step, response: ShardReply) {
         let txn = t.number;
-        let goes_on_as = match answer {
-            Answer::Txn(TxnReply::Producer(Ok(producer))) => Some(producer),
+        let goes_on_as = match response {
+            ShardReply::Txn(TxnReply::Producer(Ok(producer))) => Some(producer),
             _ => None,
         };
         match step {
@@ -349,7 +349,7 @@ impl World {
                 t.sequences.clear();
             }
             Step::Fetch { floor } => {
-                let Answer::Group(Reply::Fetch(reply)) = answer else { return };
+                let ShardReply::Group(Reply::Fetch(reply)) = response else { return };
                 let found = reply.topics.iter().flat_map(|t| &t.partitions).map(|p| p.offset);
                 self.check_fetched(t, floor, found.into_iter().next().unwrap_or(-1));
             }
@@ -366,8 +366,8 @@ impl World {
             }
             Step::End(commit) => {
                 self.note(format_args!("{} is told: {txn} commit={commit}", t.id));
-                self.check_told(txn, commit);
-                self.oracle.txns_told += 1;
+                self.check_reported(txn, commit);
+                self.oracle.txns_reported += 1;
                 let of = records::offset_of(&t.group, TOPIC, 0);
                 let acked = self.oracle.histories.acked.get(&txn);
                 if commit && acked.is_some_and(|a| a.iter().any(|(_, v)| *v == of)) {
@@ -386,7 +386,7 @@ impl World {
     }
 
     /// A group's offset as it is fetched: of a transaction that was committed, and none before the
-    /// last that its producer was told of when it asked. A coordinator that was deposed and does not
+    /// last one acknowledged to its producer at request time. A deposed coordinator that does not
     /// know it may give an older one, as in Kafka: its read does not go through the log.
     fn check_fetched(&mut self, t: &Transactional, floor: Offset, offset: Offset) {
         let home = self.key_in(OFFSETS_TOPIC, partition_for(&t.group, COORDINATOR_PARTITIONS));
@@ -419,14 +419,14 @@ impl World {
     pub fn read_stable(&mut self, client: usize, r: &mut StableReader) -> u64 {
         let pause = self.between(20 * MS, 120 * MS);
         let Some(key) = self.key_in(TXN_TOPIC, r.partition) else { return pause };
-        if r.waits.is_some_and(|(_, since)| since + PATIENCE_US < self.now) {
+        if r.waits.is_some_and(|(_, since)| since + WAIT_TIMEOUT_US < self.now) {
             (r.waits, r.leader) = (None, None);
         }
         if r.waits.is_some() {
             return pause;
         }
         if r.leader.is_none() {
-            r.leader = self.ask_leader(client, key, false);
+            r.leader = self.find_leader(client, key, false);
         }
         let Some(leader) = r.leader else { return pause };
         let req = self.request();

@@ -23,7 +23,7 @@ use std::ops::Range;
 
 use vltava_app::base::Offset;
 
-use crate::{net::Key, oracle::Sight, records::Rec, world::World};
+use crate::{net::Key, oracle::Observation, records::Rec, world::World};
 
 const ID: &str = "agreement";
 /// Recovery suspects a gap from 2^8 offsets on (`SUSPECT_GAP`).
@@ -44,14 +44,14 @@ impl World {
 
     /// Whether a log that was just opened ends with a committed batch whose header has a plausible
     /// flipped bit. Its high watermark is still the recorded one.
-    fn ends_with_plausible_flip(&mut self, b: usize, sight: &Sight) -> bool {
-        let (key, now) = (sight.key, sight.now);
-        let is_opened = sight.before.is_none() && self.has_bad_disk(b);
+    fn ends_with_plausible_flip(&mut self, b: usize, observation: &Observation) -> bool {
+        let (key, now) = (observation.key, observation.now);
+        let is_opened = observation.before.is_none() && self.has_bad_disk(b);
         if !is_opened || !self.bad_disk.flipped.remove(&key) || now.end <= now.high_watermark {
             return false;
         }
 
-        let last = self.content(b, &sight.slot, now.end - 1, now.end).pop();
+        let last = self.content(b, &observation.slot, now.end - 1, now.end).pop();
         let Some((offset, rec)) = last else { return false };
         let committed = self.oracle.committed.get(&key).map_or(&[][..], Vec::as_slice);
         let unrecorded = |at: Offset| {
@@ -86,29 +86,29 @@ impl World {
         content.iter().any(|&(at, rec)| at == offset && differ_in_epoch_bit(rec, committed))
     }
 
-    pub fn compare_committed(&mut self, b: usize, sight: &Sight) {
-        if self.ends_with_plausible_flip(b, sight) {
+    pub fn compare_committed(&mut self, b: usize, observation: &Observation) {
+        if self.ends_with_plausible_flip(b, observation) {
             return self.excuse("the last batch's header was flipped before it was recorded");
         }
 
-        let (key, to) = (sight.key, sight.now.high_watermark);
-        let from = sight.now.compared.min(sight.now.end).max(sight.now.start);
+        let (key, to) = (observation.key, observation.now.high_watermark);
+        let from = observation.now.compared.min(observation.now.end).max(observation.now.start);
         if from >= to || self.failed.is_some() {
             return;
         }
-        let content = self.content(b, &sight.slot, from, to);
-        if self.awaits_space(b, &sight.slot) {
+        let content = self.content(b, &observation.slot, from, to);
+        if self.awaits_space(b, &observation.slot) {
             return;
         }
         let (mut next, compacted) = (from, self.is_compacted(key.0));
         if compacted && self.has_moved_batch(b, key, &content) {
             return self.excuse("a batch was moved within a gap of a compacted segment");
         }
-        if compacted && sight.before.is_none() {
-            self.note_lost_tombstones(b, key, sight.now.end);
+        if compacted && observation.before.is_none() {
+            self.note_lost_tombstones(b, key, observation.now.end);
         }
         // A repair leaves out deleted records, and the log may have forgotten its start since.
-        if self.plan.bad_disk.is_some() && from == sight.now.start {
+        if self.plan.bad_disk.is_some() && from == observation.now.start {
             let deleted = self.oracle.deleted.get(&key).copied().unwrap_or(0);
             next = content.first().map_or(to, |(first, _)| *first).min(deleted).max(from);
         }

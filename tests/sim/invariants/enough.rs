@@ -15,15 +15,15 @@ impl World {
         let needed = self.plan.min_isr.min(p.replicas.len() - p.adding().len());
         let reach: Vec<_> = p.replicas.iter().map(|r| self.reach(self.index_of(*r), key)).collect();
         // What was committed once and a machine has lost since, within the bargain, may be
-        // acknowledged again to who asks again.
+        // acknowledged again on a retry.
         let was_committed = last < self.oracle.committed_end(key);
         let was_there = !self.plan.durable && was_committed;
         let frail = |n: &NodeId| self.brokers[self.index_of(*n)].frail;
-        let is_shelved = |n: &NodeId| self.is_shelved(self.index_of(*n), key);
+        let is_trashed = |n: &NodeId| self.is_trashed(self.index_of(*n), key);
         let has = |(n, r): &(&NodeId, &Option<Offset>)| {
             r.is_none_or(|end| end > last)
                 || was_there && frail(n)
-                || was_committed && is_shelved(n)
+                || was_committed && is_trashed(n)
         };
         let have = p.replicas.iter().zip(&reach).filter(has).count();
         if have < needed {

@@ -17,7 +17,7 @@ impl World {
         self.check_histories_at_the_end();
         self.check_shares_at_the_end();
         for (key, log) in self.oracle.committed.clone() {
-            // Who begins anew where the log begins knows no producer from before, as in Kafka.
+            // A replica that restarts at the log start knows no earlier producer, as in Kafka.
             if self.plan.retention_bytes < 0 || self.key_in(TOPIC, key.1) != Some(key) {
                 self.check_sequences(key, &log);
             }

@@ -3,14 +3,15 @@
 
 use vltava_app::base::Now;
 
-use crate::{oracle::Sight, world::World};
+use crate::{oracle::Observation, world::World};
 
 const ID: &str = "isr-has-it";
 
 impl World {
-    pub fn check_isr_has_it(&mut self, b: usize, sight: &Sight) {
-        let (key, now) = (sight.key, sight.now);
-        let raised = sight.before.is_some_and(|s| s.leads && s.high_watermark < now.high_watermark);
+    pub fn check_isr_has_it(&mut self, b: usize, observation: &Observation) {
+        let (key, now) = (observation.key, observation.now);
+        let raised =
+            observation.before.is_some_and(|s| s.leads && s.high_watermark < now.high_watermark);
         let Some(truth) = self.quorum.image().topics().partition(key.0, key.1).cloned() else {
             return;
         };
@@ -27,8 +28,8 @@ impl World {
             }
             // Only records from before the undelete can be in that copy.
             let last_epoch =
-                || sight.slot.lock().log.epoch_at(now.high_watermark - 1, Now::default());
-            if self.is_shelved(other, key) && last_epoch().is_ok_and(|last| last < Some(epoch)) {
+                || observation.slot.lock().log.epoch_at(now.high_watermark - 1, Now::default());
+            if self.is_trashed(other, key) && last_epoch().is_ok_and(|last| last < Some(epoch)) {
                 continue;
             }
             let Some(reach) = self.reach(other, key) else { continue };

@@ -1,12 +1,12 @@
-//! `deleted-early`: a log begins where somebody asked for that, or where `retention.bytes` are left.
+//! `deleted-early`: a log begins where somebody requested, or where `retention.bytes` are left.
 //! `deleted-late`: what a replica has deleted it does not serve, and its log start never goes back.
 
-use crate::{clients::TOPIC, oracle::Sight, world::World};
+use crate::{clients::TOPIC, oracle::Observation, world::World};
 
 impl World {
-    pub fn check_kept(&mut self, b: usize, sight: &Sight) {
-        let (key, now) = (sight.key, sight.now);
-        let before = sight.before.map(|s| s.start);
+    pub fn check_kept(&mut self, b: usize, observation: &Observation) {
+        let (key, now) = (observation.key, observation.now);
+        let before = observation.before.map(|s| s.start);
         if before.is_some_and(|before| now.start < before) {
             let text = format!("broker {b} {key:?}: the log began at {before:?}: {now:?}");
             self.violate("deleted-late", text);
@@ -17,8 +17,8 @@ impl World {
         }
         let keep = u64::try_from(self.plan.retention_bytes).ok();
         // By the broker's name for it: one that is cut off applies retention to a deleted topic too.
-        let named = *sight.slot.topic == *TOPIC;
-        let left = sight.slot.lock().log.size();
+        let named = *observation.slot.topic == *TOPIC;
+        let left = observation.slot.lock().log.size();
         if named && keep.is_some_and(|keep| left >= keep) && now.start <= now.high_watermark {
             self.oracle.deleted.insert(key, now.start);
             return;

@@ -1,5 +1,5 @@
 //! `topic-id`: no topic ever has the id of another. `linear`: what a controller says was done was
-//! done between the question and the answer, and what it says was so, was so.
+//! done between the request and the reply, and what it says was so, was so.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ pub struct Names {
     named: BTreeMap<String, Vec<(u64, Option<Uuid>)>>,
     /// When topics were deleted.
     deleted: BTreeMap<Uuid, u64>,
-    /// When something was asked.
-    asked: BTreeMap<u64, (u64, Vec<String>)>,
+    /// When a request was sent.
+    requested: BTreeMap<u64, (u64, Vec<String>)>,
     pub checked: usize,
 }
 
@@ -63,8 +63,8 @@ impl World {
         }
     }
 
-    /// A client asks the controller.
-    pub fn note_asked(&mut self, req: u64, command: &Command) {
+    /// A client calls the controller.
+    pub fn note_request(&mut self, req: u64, command: &Command) {
         let names = match command {
             Command::Submit(SubmitCommand::CreateTopics(c)) => {
                 c.topics.iter().map(|t| t.name.clone()).collect()
@@ -72,12 +72,12 @@ impl World {
             Command::Submit(SubmitCommand::DeleteTopics(_)) => Vec::new(),
             _ => return,
         };
-        self.oracle.names.asked.insert(req, (self.now, names));
+        self.oracle.names.requested.insert(req, (self.now, names));
     }
 
-    /// The active controller answers.
+    /// The active controller replies.
     pub fn check_reply(&mut self, req: u64, reply: &Reply) {
-        let Some((since, _)) = self.oracle.names.asked.remove(&req) else { return };
+        let Some((since, _)) = self.oracle.names.requested.remove(&req) else { return };
         let Reply::Submit(reply) = reply else { return };
         self.oracle.names.checked += 1;
         let mut wrong = Vec::new();

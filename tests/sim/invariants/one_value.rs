@@ -1,4 +1,4 @@
-//! `one-value`: an offset has one value for ever, whoever tells it, and every value was sent by a
+//! `one-value`: an offset has one value for ever, whoever serves it, and every value was sent by a
 //! producer as it is.
 
 use vltava_app::base::Offset;

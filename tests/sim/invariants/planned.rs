@@ -3,7 +3,7 @@
 //!
 //! `safe-copy`: when a move completes, each new replica has synced what was committed before it began.
 //!
-//! `read-back`: a cancelled move drops its new replicas only after one that stays was asked to
+//! `read-back`: a cancelled move drops its new replicas only after one that stays got a request to
 //! vouch for its log.
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub struct Planned {
     successors: BTreeMap<(Key, LeaderEpoch), NodeId>,
     /// What was committed when each move began.
     floors: BTreeMap<Key, Offset>,
-    /// The replicas that were asked for a safe copy since each move began.
+    /// The replicas sent a safe copy request since each move began.
     pub read_back: BTreeMap<Key, Vec<NodeId>>,
 }
 

@@ -18,8 +18,8 @@ const DRIFT: u64 = 6;
 const HALF_SESSION: u64 = SESSION_MS as u64 * MS / 2;
 
 impl World {
-    fn silent_since(&self, heard_of: u64) -> u64 {
-        self.now.saturating_sub(heard_of.max(self.quorum.active_since))
+    fn silent_since(&self, heartbeat_times: u64) -> u64 {
+        self.now.saturating_sub(heartbeat_times.max(self.quorum.active_since))
     }
 
     pub fn check_fencing(&mut self, delta: &Delta) {
@@ -34,9 +34,9 @@ impl World {
             }
             let b = self.index_of(id);
             // Its request counts, not its process, which may have been killed since.
-            let stopping = self.quorum.asked_to_stop.contains(&(id.0, new.epoch));
+            let stopping = self.quorum.stop_requests.contains(&(id.0, new.epoch));
             // A heartbeat may come while what the silence before it led to is being committed.
-            let [last, before] = self.brokers[b].heard_of;
+            let [last, before] = self.brokers[b].heartbeat_times;
             let counts = if last + ONE_ROUND < self.now { last } else { before };
             let silent = self.silent_since(counts);
             // What was proposed before a failover may be committed after it.
@@ -50,8 +50,9 @@ impl World {
     /// Notes whether the controller may suspect itself. Called before a heartbeat ends a silence.
     pub fn note_silence(&mut self) {
         let unfenced = self.quorum.image().brokers().iter().filter(|b| !b.fenced);
-        let last_heard = unfenced.map(|b| self.brokers[self.index_of(b.id)].heard_of[0]).max();
-        let silence = self.silent_since(last_heard.unwrap_or(self.now));
+        let last_contact =
+            unfenced.map(|b| self.brokers[self.index_of(b.id)].heartbeat_times[0]).max();
+        let silence = self.silent_since(last_contact.unwrap_or(self.now));
         if self.policy().trusts_witnesses && silence > HALF_SESSION * (100 - DRIFT) / 100 {
             self.quorum.all_silent_at = Some(self.now);
         }
@@ -69,7 +70,7 @@ impl World {
 
         for broker in image.brokers().iter().filter(|b| !b.fenced) {
             let b = self.index_of(broker.id);
-            let silent = self.silent_since(self.brokers[b].heard_of[0]);
+            let silent = self.silent_since(self.brokers[b].heartbeat_times[0]);
             if silent > limit {
                 self.violate(ID, format!("broker {b} is silent for {silent} us and not fenced"));
             }

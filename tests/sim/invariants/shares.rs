@@ -1,4 +1,4 @@
-//! `share-accepted`: a record of which a member was told that it is accepted is never handed out
+//! `share-accepted`: a record that was confirmed to a member as accepted is never handed out
 //! again by who leads. `share-acquirer`: what a member has nobody else gets before the lock ends.
 //! `share-skipped`: every record was handed out before the group was done with it. `share-final`: in
 //! the end the group is done with all.
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// A member is told that it has accepted records.
+    /// A member's acceptance of records is confirmed.
     pub fn note_accepted(&mut self, key: Key, offsets: &[Offset]) {
         self.oracle.shares.accepted.extend(offsets.iter().map(|o| (key, *o)));
     }

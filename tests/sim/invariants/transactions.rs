@@ -1,6 +1,6 @@
 //! `all-or-nothing`, `outcome`, `marker-epoch`, `hanging`: a transaction ends everywhere as it was
-//! decided, offsets included, and as its producer was told; a coordinator that was superseded ends
-//! nothing. `answered`: a coordinator's answer leaves when what it says is committed. `loaded`: it
+//! decided, offsets included, and as reported to its producer; a superseded coordinator ends
+//! nothing. `answered`: a coordinator's reply is sent when what it says is committed. `loaded`: it
 //! acts on nothing else. `read-committed`: who reads committed data is given all of committed
 //! transactions and nothing of others. `offset-regress`: the offset that counts never goes back.
 
@@ -28,7 +28,7 @@ impl World {
     }
 
     /// A coordinator says that something is so which it wrote at `offset`.
-    pub fn check_answered(
+    pub fn check_committed(
         &mut self,
         b: usize,
         topic: &str,
@@ -59,9 +59,9 @@ impl World {
         }
     }
 
-    /// A producer is told how its transaction ended.
-    pub fn check_told(&mut self, txn: u64, commit: bool) {
-        if let Err((id, text)) = self.oracle.histories.tell(txn, commit) {
+    /// A producer learns how its transaction ended.
+    pub fn check_reported(&mut self, txn: u64, commit: bool) {
+        if let Err((id, text)) = self.oracle.histories.report_end(txn, commit) {
             self.violate(id, text);
         }
     }

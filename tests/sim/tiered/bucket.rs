@@ -110,10 +110,10 @@ impl Store for Bucket {
 
     fn sizes<'a>(
         &'a self,
-        folder: &'a str,
+        prefix: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, BTreeMap<String, u64>> {
-        let stem = format!("{folder}/");
+        let stem = format!("{prefix}/");
         Box::pin(async move {
             let below = move |all: &mut BTreeMap<String, Bytes>| {
                 let sized = |(name, content): (&String, &Bytes)| {

@@ -42,22 +42,22 @@ impl World {
     /// Returns the offset after the records of the lost objects.
     async fn spoil(&mut self) -> Offset {
         let head = self.state().1;
-        let folder = Folder::of(KEY, &head);
-        let mut segments = self.leader().tier.segments_of(&folder, &head, 0).await.unwrap();
+        let prefix = PartitionPrefix::of(KEY, &head);
+        let mut segments = self.leader().tier.segments_of(&prefix, &head, 0).await.unwrap();
         segments.retain(|segment| self.local_starts().iter().all(|start| *start <= segment.base));
 
         let mut objects = self.shared.bucket.objects.lock().unwrap();
         for segment in &segments {
-            let log = folder.object(segment, names::LOG);
+            let log = prefix.object(segment, names::LOG);
             match self.rng.below(5) {
                 0 => _ = objects.remove(&log),
-                1 => _ = objects.remove(&folder.object(segment, names::INDEXES)),
+                1 => _ = objects.remove(&prefix.object(segment, names::INDEXES)),
                 2 => {
                     _ = objects.entry(log).and_modify(|bytes| *bytes = vec![7; bytes.len()].into())
                 }
                 3 => names::SUFFIXES
                     .iter()
-                    .for_each(|suffix| _ = objects.remove(&folder.object(segment, suffix))),
+                    .for_each(|suffix| _ = objects.remove(&prefix.object(segment, suffix))),
                 _ => {}
             }
         }

@@ -38,7 +38,7 @@ use vltava_app::{
         settings::{PartitionSettings, Writers},
     },
     testing::{batches::Batch, clock::Seeded, fs::SimFs},
-    tier::names::{self, Folder},
+    tier::names::{self, PartitionPrefix},
 };
 
 use self::{
@@ -213,8 +213,8 @@ impl World {
             return;
         }
         let (mut l, mut f) = (leader.partition.lock().unwrap(), follower.partition.lock().unwrap());
-        let asks = f.follows() == Some(leader.id) && !f.awaits_tier();
-        let Some(at) = asks.then(|| f.next_fetch(now)).flatten() else { return };
+        let requests = f.follows() == Some(leader.id) && !f.awaits_tier();
+        let Some(at) = requests.then(|| f.next_fetch(now)).flatten() else { return };
         let (fetch_offset, leader_epoch) = (at.offset, at.current_leader_epoch);
         let read = FollowerRead {
             replica: follower.id,
@@ -238,7 +238,7 @@ impl World {
             records: Bytes::new(),
         };
         match served {
-            Err(refusal) => response.error = refusal.code,
+            Err(rejection) => response.error = rejection.code,
             Ok(s) => {
                 (response.high_watermark, response.log_start) =
                     (s.found.marks.high_watermark, s.found.marks.log_start);
@@ -246,7 +246,7 @@ impl World {
             }
         }
         let followed = f.fetched(&response, now);
-        if followed == Followed::AskBounds {
+        if followed == Followed::QueryBounds {
             f.bounded(
                 LeaderBounds { leader_epoch, start: l.log_start(), end: l.log.log_end_offset() },
                 now,
@@ -276,7 +276,7 @@ impl World {
             Ok(found) => self.oracle.check(from, &found),
             // Only a stale head names an object that is gone.
             Err(_) if p.head().is_some_and(|head| head.sequence < self.state().1.sequence) => from,
-            Err(refusal) => panic!("a read at offset {from}: {refusal:?}"),
+            Err(rejection) => panic!("a read at offset {from}: {rejection:?}"),
         }
     }
 
@@ -400,16 +400,16 @@ impl World {
             assert!(Instant::now() < deadline, "a reader hangs at offset {from}");
             sleep(Duration::from_millis(50)).await;
         }
-        let (tier, folder) = (&self.leader().tier, Folder::of(KEY, &head));
+        let (tier, prefix) = (&self.leader().tier, PartitionPrefix::of(KEY, &head));
         // What a killed leader left stays, but not below the log start.
         let base =
             |name: &String| names::parse_object(name.rsplit('/').next()?).map(|(base, ..)| base);
-        let unlisted = tier.unlisted(&folder, Some(&head)).await.unwrap();
-        let listed = tier.segments_of(&folder, &head, head.start).await.unwrap();
+        let unlisted = tier.unlisted(&prefix, Some(&head)).await.unwrap();
+        let listed = tier.segments_of(&prefix, &head, head.start).await.unwrap();
         // No segment of 600 bytes has 60 offsets.
         let is_expired = |name: &&String| base(name).is_none_or(|base| base + 60 < head.released());
         assert_eq!(unlisted.iter().find(is_expired), None, "orphans");
-        let newest = tier.newest_within(&folder, Some(head.start..head.start)).await.unwrap();
+        let newest = tier.newest_within(&prefix, Some(head.start..head.start)).await.unwrap();
         let restored = newest.found.map(|(.., segments)| segments).unwrap_or_default();
         assert!(restored.starts_with(&listed) && newest.problems.is_empty(), "a restore");
     }

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::janitor::Janitor;
+use super::reaper::Reaper;
 use crate::{
     base::ports::{Entropy as _, Fs as _},
     os::{OsEntropy, OsFs},
@@ -21,7 +21,7 @@ pub(super) struct Directory {
     /// Absolute, and fit for `log.dirs`.
     path: PathBuf,
     is_temporary: bool,
-    pub(super) janitor: Janitor,
+    pub(super) reaper: Reaper,
     /// Of a `--dir`. The nodes' own locks would come too late for two runs that both create it.
     _lock: Option<File>,
 }
@@ -42,7 +42,7 @@ impl Directory {
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
             return Err(invalid(&"its cluster is already running: stop it, or use another --dir"));
         }
-        Ok(Self { path, is_temporary: false, janitor: Janitor::start(None)?, _lock: Some(lock) })
+        Ok(Self { path, is_temporary: false, reaper: Reaper::start(None)?, _lock: Some(lock) })
     }
 
     fn temporary() -> Result<Self, String> {
@@ -55,9 +55,9 @@ impl Directory {
         }
         let path = parent.join(format!("{PREFIX}{}", OsEntropy.uuid()));
 
-        // The janitor first: there is no moment in which the directory has none.
-        let janitor = Janitor::start(Some(&path))?;
-        let directory = Self { path, is_temporary: true, janitor, _lock: None };
+        // The reaper first: there is no moment in which the directory has none.
+        let reaper = Reaper::start(Some(&path))?;
+        let directory = Self { path, is_temporary: true, reaper, _lock: None };
         DirBuilder::new().recursive(true).mode(0o700).create(&directory.path).map_err(|e| {
             format!(
                 "cannot create a directory in {}: {e}. Set TMPDIR to a writable directory, or pass \

@@ -3,9 +3,9 @@
 //! be killed and started by hand, or by the requests of `--control`.
 //!
 //! Invariants:
-//! - No node outlives this process: the `janitor` kills it. With `--control` this process
+//! - No node outlives this process: the `reaper` kills it. With `--control` this process
 //!   does not outlive its parent (`control`).
-//! - The temporary directory goes after the last node, however this process ends (`janitor`).
+//! - The temporary directory goes after the last node, however this process ends (`reaper`).
 //!   `--dir` is never removed.
 //! - A port belongs to the cluster from its choice to the end, also while its node is down (`ports`).
 //! - With `--control`, standard output has only the lines of `protocol`.
@@ -17,13 +17,13 @@ mod cluster;
 mod control;
 mod directory;
 mod faults;
-pub(super) mod janitor;
 mod layout;
 mod listeners;
 mod node;
 mod ports;
 mod prepare;
 mod protocol;
+pub(super) mod reaper;
 mod relay;
 mod welcome;
 

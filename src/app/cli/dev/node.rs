@@ -10,7 +10,7 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-use super::{janitor::Watched, listeners::Address};
+use super::{listeners::Address, reaper::Watched};
 use crate::{
     base::ports::{Fs as _, OpenMode},
     cli::server,

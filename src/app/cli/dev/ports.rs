@@ -2,7 +2,7 @@
 //!
 //! A reservation is an idle connection that was accepted on the port, by a listener that is closed
 //! again. To Linux and BSD alike that is a server during its restart. They give the port to nobody
-//! who asks for a free one, let the node bind it by number, and refuse connections while no node
+//! who requests a free one, let the node bind it by number, and refuse connections while no node
 //! listens, which is how the others notice a killed node.
 //!
 //! A socket that is only bound would do on Linux, but BSD lets no listener bind beside it.

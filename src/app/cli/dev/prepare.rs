@@ -403,5 +403,5 @@ fn format(node: &Node, cluster_id: &str, password: Option<&str>) -> Result<(), S
     if let Some(password) = password {
         words.push(format!("--add-scram={MECHANISM}=[name={SUPER_USER},password={password}]"));
     }
-    storage::format_telling(&node.config, cluster_id, &words, |_| ())
+    storage::format_with_output(&node.config, cluster_id, &words, |_| ())
 }

@@ -1,4 +1,4 @@
-//! Data logs and snapshots: a line a batch, and a line a record where that is asked for.
+//! Data logs and snapshots: a line a batch, and a line a record if requested.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,7 @@ const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// What a log has to say for itself after it was printed.
 #[derive(Debug, Default)]
-pub(super) struct Oddities {
+pub(super) struct Anomalies {
     /// Offsets that are not followed by the next one, each with the one that follows.
     pub(super) gaps: BTreeMap<Offset, Offset>,
     /// What could not be read, and where.
@@ -52,15 +52,15 @@ pub(super) fn dump(
     file: Arc<dyn File>,
     options: &Options,
     decoder: Decoder,
-) -> io::Result<Oddities> {
+) -> io::Result<Anomalies> {
     let len = file.len()?;
     let end = options.max_bytes.map_or(len, |max| max.min(len));
     let mut batches = Scanner::new(file, 0, end, WINDOW);
-    let mut out = Oddities::default();
+    let mut out = Anomalies::default();
     let mut walk = Walk { options, decoder, last: -1, scratch: Scratch::default() };
     let mut progress = Progress::new(!io::stdout().is_terminal());
     while let Some(found) = batches.next_batch()? {
-        progress.tell(|| format!("{}: {} of {end} bytes", path.display(), batches.pos()));
+        progress.show(|| format!("{}: {} of {end} bytes", path.display(), batches.pos()));
         let (position, header) = match found {
             Ok(found) => found,
             Err(why) => {
@@ -141,7 +141,7 @@ fn stamp(header: &BatchHeader) -> &'static str {
 pub(super) fn largest_timestamp(header: &BatchHeader, batch: &[u8]) -> Option<i64> {
     let mut scratch = Scratch::default();
     let section =
-        section(header, batch, Rules::inflated_bytes_for(header.size), &mut scratch).ok()?;
+        section(header, batch, Rules::decompressed_bytes_for(header.size), &mut scratch).ok()?;
     let mut largest = -1;
     for record in Records::new(&section, header.records_count) {
         largest = timestamp(header, &record.ok()?).max(largest);
@@ -172,7 +172,7 @@ impl Walk<'_> {
         out: &mut String,
         gaps: &mut BTreeMap<Offset, Offset>,
     ) -> Result<(), String> {
-        let most = Rules::inflated_bytes_for(header.size);
+        let most = Rules::decompressed_bytes_for(header.size);
         let section = section(header, batch, most, &mut self.scratch);
         let section = section.map_err(|e| e.to_string())?;
         for record in Records::new(&section, header.records_count) {

@@ -1,4 +1,4 @@
-//! Offset and time indexes, held against the log beside them; aborted transactions; producers' state.
+//! Offset and time indexes, checked against their log; aborted transactions; producers' state.
 
 use std::{collections::BTreeMap, fmt::Write as _, io, path::Path, sync::Arc};
 
@@ -26,7 +26,7 @@ const OFFSET_ENTRY: usize = 8;
 const TIME_ENTRY: usize = 12;
 const TXN_ENTRY: usize = 34;
 
-/// What does not fit, by file: what the tool tells at its end (`TimeIndexDumpErrors`).
+/// Mismatches by file, which the tool reports at the end (`TimeIndexDumpErrors`).
 #[derive(Debug, Default)]
 pub(super) struct Mismatches {
     /// Offsets of an offset index, each with the one that its batch ends with; -1 if there is none.
@@ -131,7 +131,7 @@ pub(super) fn dump_offsets(path: &Path, options: &Options) -> io::Result<Mismatc
     Ok(out)
 }
 
-/// What a start looks at to know whether an index has to be made anew (`sanityCheck`).
+/// The startup check for whether an index has to be rebuilt (`sanityCheck`).
 fn sane(path: &Path, segment: &Segment, rest: usize, last: Option<Offset>) -> io::Result<()> {
     let damaged = |why: String| Err(io::Error::new(io::ErrorKind::InvalidData, why));
     if rest != 0 {

@@ -19,7 +19,7 @@ use self::decode::{Decoder, Plain};
 use crate::{
     base::ports::{Fs as _, OpenMode},
     config::meta_properties::METADATA_LOG,
-    log::{dir::held, names},
+    log::{dir::buffered, names},
     os::OsFs,
     tools::{
         args,
@@ -123,8 +123,8 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
         sanity_only: arguments.index_sanity_check,
         max_bytes: arguments.max_bytes,
     };
-    // What is odd is told at the end, when all files were printed.
-    let (mut told, mut code) = (Vec::new(), ExitCode::SUCCESS);
+    // Mismatches are reported at the end, when all files were printed.
+    let (mut mismatches, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for path in &arguments.files {
         _ = output::report(
             &format!("Dumping {}\n", path.display()),
@@ -132,24 +132,24 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
         );
         // Printed as plain text, metadata records would show their passwords.
         let decoder = if !named && is_metadata(path) { Decoder::Metadata } else { decoder };
-        match dump(path, &options, decoder, &mut told) {
+        match dump(path, &options, decoder, &mut mismatches) {
             // Kafka's tool exits with 0 after it has reported corruption.
             Ok(false) if output::is_json() => code = ExitCode::FAILURE,
             Ok(_) => {}
             Err(e) => {
-                told.push(format!("{}: {e}", path.display()));
+                mismatches.push(format!("{}: {e}", path.display()));
                 code = ExitCode::FAILURE;
             }
         }
     }
-    if !told.is_empty() && arguments.files.iter().any(|path| may_lack_appends(path)) {
-        told.push(
+    if !mismatches.is_empty() && arguments.files.iter().any(|path| may_lack_appends(path)) {
+        mismatches.push(
             "The broker holds appends back, so a segment can end before its indexes. A clean stop \
              completes it; after a kill, so does `vltava scrub`"
                 .to_owned(),
         );
     }
-    for line in told {
+    for line in mismatches {
         note(&line);
     }
     code
@@ -157,7 +157,7 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
 
 fn may_lack_appends(path: &Path) -> bool {
     let path = std::path::absolute(path).unwrap_or_default();
-    path.ancestors().nth(2).is_some_and(|dir| held::has_ring_file(&OsFs, dir))
+    path.ancestors().nth(2).is_some_and(|dir| buffered::has_ring_file(&OsFs, dir))
 }
 
 fn is_metadata(path: &Path) -> bool {
@@ -166,14 +166,14 @@ fn is_metadata(path: &Path) -> bool {
         || std::path::absolute(path).is_ok_and(in_log)
 }
 
-/// Prints one file; what does not fit goes to `told`. Returns false if it found corruption.
+/// Prints one file; collects its mismatches. Returns false if it found corruption.
 fn dump(
     path: &Path,
     options: &Options,
     decoder: Decoder,
-    told: &mut Vec<String>,
+    mismatches: &mut Vec<String>,
 ) -> io::Result<bool> {
-    let earlier = told.len();
+    let earlier = mismatches.len();
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match name.rsplit_once('.').map_or("", |(_, suffix)| suffix) {
         names::LOG | "checkpoint" => {
@@ -181,33 +181,33 @@ fn dump(
             _ = print(&data::title(&name).map_err(bad)?);
             let odd = data::dump(path, OsFs.open(path, OpenMode::Read)?, options, decoder)?;
             if !odd.gaps.is_empty() {
-                told.push(format!("Non-consecutive offsets in {}", path.display()));
+                mismatches.push(format!("Non-consecutive offsets in {}", path.display()));
             }
             let gap = |(last, next)| format!("  {last} is followed by {next}");
-            told.extend(odd.gaps.into_iter().map(gap));
-            told.extend(odd.damage.iter().map(|what| format!("{}: {what}", path.display())));
+            mismatches.extend(odd.gaps.into_iter().map(gap));
+            mismatches.extend(odd.damage.iter().map(|what| format!("{}: {what}", path.display())));
             // Compaction leaves gaps too.
             return Ok(odd.damage.is_empty());
         }
-        names::INDEX => tell(path, index::dump_offsets(path, options)?, told),
-        names::TIME_INDEX => tell(path, index::dump_times(path, options)?, told),
+        names::INDEX => report_mismatches(path, index::dump_offsets(path, options)?, mismatches),
+        names::TIME_INDEX => report_mismatches(path, index::dump_times(path, options)?, mismatches),
         names::TXN_INDEX => index::dump_transactions(path)?,
         names::SNAPSHOT => index::dump_producers(path)?,
         _ => {
-            told.push(format!("Ignoring unknown file {}", path.display()));
+            mismatches.push(format!("Ignoring unknown file {}", path.display()));
             return Ok(true);
         }
     }
-    Ok(told.len() == earlier)
+    Ok(mismatches.len() == earlier)
 }
 
 /// In Kafka's words.
-fn tell(path: &Path, found: index::Mismatches, told: &mut Vec<String>) {
+fn report_mismatches(path: &Path, found: index::Mismatches, mismatches: &mut Vec<String>) {
     let path = path.display();
     let mut section = |title: String, lines: Vec<String>| {
         if !lines.is_empty() {
-            told.push(title);
-            told.extend(lines);
+            mismatches.push(title);
+            mismatches.extend(lines);
         }
     };
     let offsets = found.offsets.iter().rev();

@@ -30,8 +30,8 @@ impl Authority {
         let mut params = params(&format!("Authority of {cluster_id}"), "authority", Vec::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(told)?;
-        let certificate = params.self_signed(&key).map_err(told)?;
+        let key = KeyPair::generate().map_err(describe_error)?;
+        let certificate = params.self_signed(&key).map_err(describe_error)?;
         let (certificate, text) =
             (pem("CERTIFICATE", certificate.der()), pem("PRIVATE KEY", &key.serialize_der()));
         Ok(Self { issuer: Issuer::new(params, key), certificate, key: text })
@@ -45,18 +45,18 @@ impl Authority {
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(told)?;
-        let signed = params.signed_by(&key, &self.issuer).map_err(told)?;
+        let key = KeyPair::generate().map_err(describe_error)?;
+        let signed = params.signed_by(&key, &self.issuer).map_err(describe_error)?;
         Ok(pem("PRIVATE KEY", &key.serialize_der()) + &pem("CERTIFICATE", signed.der()))
     }
 }
 
-fn told(e: rcgen::Error) -> String {
+fn describe_error(e: rcgen::Error) -> String {
     format!("cannot create a certificate: {e}")
 }
 
 fn params(name: &str, unit: &str, hosts: Vec<String>) -> Result<CertificateParams, String> {
-    let mut params = CertificateParams::new(hosts).map_err(told)?;
+    let mut params = CertificateParams::new(hosts).map_err(describe_error)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params.distinguished_name.push(DnType::OrganizationalUnitName, unit);

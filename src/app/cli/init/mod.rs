@@ -47,7 +47,7 @@ pub(super) struct Init {
 /// One line.
 pub(super) fn run(a: &Init) -> Result<String, String> {
     process::keep_files_private();
-    let told = |e: std::io::Error| format!("{}: {e}", a.output.display());
+    let describe = |e: std::io::Error| format!("{}: {e}", a.output.display());
     if OsFs.read_dir(&a.output).is_ok_and(|found| !found.is_empty()) {
         let output = a.output.display();
         return Err(format!("{output} already exists and is not empty: nothing was written"));
@@ -56,8 +56,8 @@ pub(super) fn run(a: &Init) -> Result<String, String> {
         return Err(format!("--port {}: the next two ports are also required", a.port));
     }
     check_hosts(&a.hosts)?;
-    OsFs.create_dir_all(&a.output).map_err(told)?;
-    let output = OsFs.canonical(&a.output).map_err(told)?;
+    OsFs.create_dir_all(&a.output).map_err(describe)?;
+    let output = OsFs.canonical(&a.output).map_err(describe)?;
     let mut random = [0; 18];
     OsEntropy.fill(&mut random);
     let alone = a.hosts.is_empty();

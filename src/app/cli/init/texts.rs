@@ -110,13 +110,13 @@ impl Cluster {
                 ("node.pem", "The node's certificate and key.".to_owned()),
             ]
         } else {
-            let folders = format!(
+            let dirs = format!(
                 "One per host. Copy it there as {own}, give it to the node's user (chown -R),\n\
                  then run once as that user:\n\
                  \x20 cd {own}\n  kafka-storage.sh format -t {id} -c server.properties \\\n    \
                  --add-scram \"$(cat administrator)\" && rm administrator\nStart it:\n{start}"
             );
-            vec![("HOST/", folders)]
+            vec![("HOST/", dirs)]
         };
         let others = [
             ("admin.properties", "Client configuration for the super user admin. Keep it secret."),

@@ -184,8 +184,8 @@ mod tests {
                 "the listener \"my-apps\" in spec.kafka.listeners",
             ),
         ] {
-            let told = configure(&format!("{key}=com.example.Mine"), &[]).unwrap_err();
-            assert!(told.contains(key) && told.contains(&format!("[change {field}")), "{told}");
+            let error = configure(&format!("{key}=com.example.Mine"), &[]).unwrap_err();
+            assert!(error.contains(key) && error.contains(&format!("[change {field}")), "{error}");
         }
     }
 
@@ -214,7 +214,10 @@ mod tests {
     #[test]
     fn a_variable_may_set_only_keys_that_the_operator_does_not_compare() {
         configure("", &[("VLTAVA_LOG_LEVEL", "debug")]).unwrap();
-        let told = configure("", &[("VLTAVA_NUM_PARTITIONS", "3")]).unwrap_err();
-        assert!(told.contains("num.partitions") && told.contains("kafkaContainer.env"), "{told}");
+        let error = configure("", &[("VLTAVA_NUM_PARTITIONS", "3")]).unwrap_err();
+        assert!(
+            error.contains("num.partitions") && error.contains("kafkaContainer.env"),
+            "{error}"
+        );
     }
 }

@@ -32,7 +32,7 @@ use crate::{
     takeover::{
         self, WAYS_FROM_ZOOKEEPER, Weight, brokers,
         rollback::Dropped,
-        swap::{self, Way},
+        swap::{self, Direction},
     },
     tools::{
         contents::{UNLISTED, contents},
@@ -138,8 +138,8 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Plan(a) => plan(a),
         Command::Verify(a) => verify(a),
-        Command::Run(a) => exchange(a, Way::ToVltava),
-        Command::Rollback(a) => exchange(a, Way::ToKafka),
+        Command::Run(a) => exchange(a, Direction::ToVltava),
+        Command::Rollback(a) => exchange(a, Direction::ToKafka),
     };
     done.unwrap_or_else(|e| fail(&e))
 }
@@ -210,8 +210,8 @@ impl Exchange {
 /// Prints a plan, and returns whether it can go.
 fn show(node: &Node<'_>, plan: &takeover::Plan) -> bool {
     let (from, to) = match plan.way {
-        Way::ToVltava => ("Apache Kafka", "Vltava"),
-        Way::ToKafka => ("Vltava", "Apache Kafka"),
+        Direction::ToVltava => ("Apache Kafka", "Vltava"),
+        Direction::ToKafka => ("Vltava", "Apache Kafka"),
     };
     let text = format!(
         "node {} of cluster {}, from {from} to {to}; metadata up to offset {} in epoch {}\n{}",
@@ -252,7 +252,7 @@ fn plan(a: &Plan) -> Result<ExitCode, String> {
             && files::lacks_roles(&node::keys(sources, false)?)
         {
             let file = files::plan(a, sources, zookeeper)?;
-            return Ok(file.map(|file| (Way::ToVltava, a.on.options(Some(&file)))));
+            return Ok(file.map(|file| (Direction::ToVltava, a.on.options(Some(&file)))));
         }
         let mut node = Node::load(sources, zookeeper)?;
         node.has_chosen_voters = a.on.controllers.is_some();
@@ -351,17 +351,17 @@ fn leave_out_unknown(earlier: &mut BTreeSet<String>, now: &mut BTreeSet<String>)
     }
 }
 
-fn exchange(a: &Exchange, way: Way) -> Result<ExitCode, String> {
+fn exchange(a: &Exchange, way: Direction) -> Result<ExitCode, String> {
     let (is_new, id) = a.with_sources(|sources, zookeeper| {
         let mut node = Node::load(sources, zookeeper)?;
         node.has_chosen_voters = a.controllers.is_some();
         node.kafka_version = a.kafka_version;
         node.dropped = a.dropped();
-        Ok((node.exchange(way, &a.from, way == Way::ToKafka)?, node.config.node_id))
+        Ok((node.exchange(way, &a.from, way == Direction::ToKafka)?, node.config.node_id))
     })?;
     let (system, back) = match way {
-        Way::ToVltava => ("Vltava", Way::ToKafka),
-        Way::ToKafka => ("Apache Kafka", Way::ToVltava),
+        Direction::ToVltava => ("Vltava", Direction::ToKafka),
+        Direction::ToKafka => ("Apache Kafka", Direction::ToVltava),
     };
     let earlier = if is_new { "" } else { "resumed an earlier run; " };
     let config =
@@ -410,5 +410,5 @@ pub(super) fn at_start(sources: &Sources<'_>) -> Result<(), String> {
                 .to_owned(),
         );
     }
-    Node::load(sources, zookeeper.as_ref())?.exchange(Way::ToVltava, &[], true).map(drop)
+    Node::load(sources, zookeeper.as_ref())?.exchange(Direction::ToVltava, &[], true).map(drop)
 }

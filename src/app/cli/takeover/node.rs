@@ -12,11 +12,11 @@ use crate::{
     preflight::{self, Use},
     takeover::{
         Findings, Plan, StoppedNode, TakeoverError, Weight, brokers, convert::Keys, rollback,
-        settings, swap::Way, zookeeper::Znodes,
+        settings, swap::Direction, zookeeper::Znodes,
     },
 };
 
-/// How often the files of a running node are read before a refusal counts: they change meanwhile.
+/// How often the files of a running node are read before a rejection counts: they change meanwhile.
 const LOOKS: usize = 3;
 
 /// A configured node.
@@ -137,7 +137,7 @@ impl<'a> Node<'a> {
     ) -> Result<Plan, String> {
         let mut plan = node.plan(from).map_err(text)?;
         let (config, findings) = (&self.config, &mut plan.findings);
-        if plan.way == Way::ToKafka {
+        if plan.way == Direction::ToKafka {
             self.judge_edits(findings)?;
             rollback::judge_release(&plan.metadata.image, self.kafka_version, findings);
             rollback::judge_protections(&plan.metadata.image, self.dropped, findings);
@@ -182,12 +182,12 @@ impl<'a> Node<'a> {
         Ok(())
     }
 
-    /// Exchanges the metadata, and prints the plan if `is_told`. False if an earlier run had begun or done it.
+    /// Exchanges the metadata, and prints the plan if `prints_plan`. False if an earlier run had begun or done it.
     pub(super) fn exchange(
         &self,
-        way: Way,
+        way: Direction,
         from: &[PathBuf],
-        is_told: bool,
+        prints_plan: bool,
     ) -> Result<bool, String> {
         let exchange = || {
             let (mut node, znodes) = self.refreshed(self.stopped()?)?;
@@ -196,28 +196,29 @@ impl<'a> Node<'a> {
                 self.examine(&node, znodes.as_ref(), from).ok().filter(|plan| plan.way == way);
             if let Some(plan) = &plan {
                 if !plan.findings.can_go() {
-                    return Err(plan.findings.refusals());
+                    return Err(plan.findings.rejections());
                 }
-                if way == Way::ToKafka {
+                if way == Direction::ToKafka {
                     write_as_owner(&self.config).map_err(|e| e.to_string())?;
                     super::tiered::give_back(&self.fs, &node, &self.config)?;
                 }
-                if let (Some(zookeeper), Way::ToVltava) = (self.zookeeper, way) {
+                if let (Some(zookeeper), Direction::ToVltava) = (self.zookeeper, way) {
                     zookeeper.claim(&self.config)?;
                     // From now on nothing changes there, but another node may have been first.
                     let (claimed, znodes) = self.refreshed(node)?;
                     let findings = self.examine(&claimed, znodes.as_ref(), from)?.findings;
                     if !findings.can_go() {
-                        return Err(findings.refusals());
+                        return Err(findings.rejections());
                     }
                     node = claimed;
                 }
             }
-            let is_new = if way == Way::ToVltava { node.run(from) } else { node.rollback(from) }
-                .map_err(text)?;
-            if let Some(plan) = plan.filter(|_| is_told) {
+            let is_new =
+                if way == Direction::ToVltava { node.run(from) } else { node.rollback(from) }
+                    .map_err(text)?;
+            if let Some(plan) = plan.filter(|_| prints_plan) {
                 _ = print(&plan.findings.to_string());
-            } else if is_told && way == Way::ToKafka {
+            } else if prints_plan && way == Direction::ToKafka {
                 let mut outstanding = Findings::default();
                 self.judge_edits(&mut outstanding)?;
                 _ = print(&outstanding.to_string());

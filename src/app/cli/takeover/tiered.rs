@@ -20,7 +20,7 @@ use crate::{
     tier::{
         Tier, adopt,
         list::{Summarized as _, epochs_between, is_skipped},
-        names::{self, Folder},
+        names::{self, PartitionPrefix},
     },
 };
 
@@ -75,7 +75,7 @@ pub(super) fn judge(
         .of_kind(ResourceType::Topic)
         .filter(|(name, configs)| is_tiered(name, configs));
     let Some((topic, _)) = topics.next().filter(|_| config.roles.broker) else { return };
-    let refusal = if let Some(why) = unsupported(keys) {
+    let rejection = if let Some(why) = unsupported(keys) {
         format!(
             "tiered topics such as {topic} have remote segments that cannot be read: {why}. Copy \
              the cluster with vltava mirror"
@@ -97,7 +97,7 @@ pub(super) fn judge(
             Err(why) => format!("tiered storage: {why}"),
         }
     };
-    out.add(Weight::Refuses, refusal);
+    out.add(Weight::Refuses, rejection);
 }
 
 async fn count_segments(
@@ -107,11 +107,11 @@ async fn count_segments(
 ) -> Result<usize, String> {
     let mut count = 0;
     for replica in node.tiered_replicas(image).map_err(|e| e.to_string())? {
-        let folder = Folder { topic: replica.tp.topic.to_string(), key: replica.key };
-        let all = tier.load_candidates(&folder, usize::MAX).await.map_err(|e| e.to_string())?;
+        let prefix = PartitionPrefix { topic: replica.tp.topic.to_string(), key: replica.key };
+        let all = tier.load_candidates(&prefix, usize::MAX).await.map_err(|e| e.to_string())?;
         let segments = adopt::chain(all, &replica.epochs, (replica.local_start, i64::MAX))
             .map_err(|gap| {
-                let url = tier.store.url(&folder.segments());
+                let url = tier.store.url(&prefix.segments());
                 format!(
                     "offsets {} to {} of {} are neither local nor in {url}: check {URL} against \
                      the plug-in's bucket and key.prefix",
@@ -121,8 +121,8 @@ async fn count_segments(
                 )
             })?;
         if let Some(last) = segments.last() {
-            let index = tier.load_index(&folder, last).await.map_err(|e| e.to_string())?;
-            tier.load_chunk(&folder, last, &index, 0).await.map_err(|e| e.to_string())?;
+            let index = tier.load_index(&prefix, last).await.map_err(|e| e.to_string())?;
+            tier.load_chunk(&prefix, last, &index, 0).await.map_err(|e| e.to_string())?;
         }
         count += segments.len();
     }
@@ -244,12 +244,12 @@ pub(super) fn give_back(
         }) {
             return Err(format!(
                 "{} has no list: check {URL}",
-                tier.store.url(&Folder { topic: String::new(), key: *key }.lists())
+                tier.store.url(&PartitionPrefix { topic: String::new(), key: *key }.lists())
             ));
         }
         for key in keys.into_iter().filter(|key| image.topics().by_id(key.0).is_some()) {
             let newest = tier
-                .newest(&Folder { topic: String::new(), key })
+                .newest(&PartitionPrefix { topic: String::new(), key })
                 .await
                 .map_err(|e| e.to_string())?;
             let (_, root, segments) = newest.found.ok_or_else(|| {

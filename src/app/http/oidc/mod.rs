@@ -269,7 +269,7 @@ impl Provider {
         candidate.complete(&user_info, &self.config).map_err(Failure::Rejected)
     }
 
-    /// Null if the provider has no such endpoint. `occasion` tells in an error why it was needed.
+    /// Null if the provider has no such endpoint. `occasion` says in an error why it was needed.
     async fn user_info(
         &self,
         tokens: &Tokens,

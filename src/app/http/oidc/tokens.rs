@@ -65,10 +65,10 @@ fn authenticate(
     (None, form.finish())
 }
 
-/// Tells the provider's verdict, which ends a session, from an outage, which only suspends it.
+/// Separates the provider's verdict, which ends a session, from an outage, which only suspends it.
 fn classify(url: &str, failure: &fetch::Failure) -> Failure {
     let body = match failure {
-        fetch::Failure::Refused(status, body) if matches!(status.as_u16(), 400..=403) => body,
+        fetch::Failure::Rejected(status, body) if matches!(status.as_u16(), 400..=403) => body,
         _ => return unavailable_at(url, failure),
     };
 

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Why this broker cannot join the cluster that has the metadata `found`, and what to do.
-pub(super) fn refusal(found: &KafkaMetadata) -> Option<String> {
+pub(super) fn rejection(found: &KafkaMetadata) -> Option<String> {
     let image = &found.image;
     let version = image.features().level(METADATA_VERSION);
     let name = |level| metadata_version(level).map_or("?", |v| v.name);

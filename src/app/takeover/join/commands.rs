@@ -1,5 +1,5 @@
-//! What a broker asks of the active controller, as requests that Apache Kafka's controllers take, and their
-//! answers as ours. Uses `wire`, `pb`.
+//! A broker's commands to the active controller as Apache Kafka's controller requests, and their
+//! responses as ours. Uses `wire`, `pb`.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +64,7 @@ pub(super) fn registration(r: pb::RegisterBroker) -> theirs::BrokerRegistrationR
 }
 
 pub(super) fn registered(r: &theirs::BrokerRegistrationResponse) -> SubmitBody {
-    let told = match r.error_code {
+    let message = match r.error_code {
         ErrorCode::DuplicateBrokerRegistration => Some(
             "another process with this node.id is registered. Apache Kafka's controllers keep a \
              stopped broker's session for broker.session.timeout.ms: retrying"
@@ -74,7 +74,7 @@ pub(super) fn registered(r: &theirs::BrokerRegistrationResponse) -> SubmitBody {
     };
     SubmitBody::RegisterBroker(pb::RegisterBrokerReply {
         error: number(r.error_code),
-        error_message: told,
+        error_message: message,
         broker_epoch: r.broker_epoch,
     })
 }
@@ -91,7 +91,7 @@ pub(super) fn heartbeat(h: &pb::HeartbeatRequest) -> theirs::BrokerHeartbeatRequ
     }
 }
 
-pub(super) fn heard(r: &theirs::BrokerHeartbeatResponse) -> pb::HeartbeatReply {
+pub(super) fn heartbeat_reply(r: &theirs::BrokerHeartbeatResponse) -> pb::HeartbeatReply {
     pb::HeartbeatReply {
         error: number(r.error_code),
         is_caught_up: r.is_caught_up,
@@ -125,32 +125,32 @@ pub(super) fn alteration(a: pb::AlterPartition) -> theirs::AlterPartitionRequest
     }
 }
 
-/// The answer, its partitions in the order in which they were `asked`.
-pub(super) fn altered(asked: &[(Bytes, i32)], r: theirs::AlterPartitionResponse) -> SubmitBody {
+/// The reply, with its partitions in the order of `requested`.
+pub(super) fn altered(requested: &[(Bytes, i32)], r: theirs::AlterPartitionResponse) -> SubmitBody {
     let topics = r.topics.into_iter();
-    let answers = topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.topic_id, p)));
-    let mut answers: BTreeMap<_, _> =
-        answers.map(|(topic, p)| ((topic, p.partition_index), p)).collect();
+    let responses = topics.flat_map(|t| t.partitions.into_iter().map(move |p| (t.topic_id, p)));
+    let mut responses: BTreeMap<_, _> =
+        responses.map(|(topic, p)| ((topic, p.partition_index), p)).collect();
     let result = |(topic_id, partition): &(Bytes, i32)| {
-        let answer = answers.remove(&(uuid(topic_id), *partition));
-        let answer = answer.unwrap_or_else(|| theirs::AlteredPartition {
+        let response = responses.remove(&(uuid(topic_id), *partition));
+        let response = response.unwrap_or_else(|| theirs::AlteredPartition {
             error_code: ErrorCode::UnknownServerError,
             ..theirs::AlteredPartition::default()
         });
         pb::AlterPartitionResult {
             topic_id: topic_id.clone(),
             partition: *partition,
-            error: number(answer.error_code),
-            leader: answer.leader_id,
-            leader_epoch: answer.leader_epoch,
-            isr: answer.isr,
-            leader_recovery_state: answer.leader_recovery_state.into(),
-            partition_epoch: answer.partition_epoch,
+            error: number(response.error_code),
+            leader: response.leader_id,
+            leader_epoch: response.leader_epoch,
+            isr: response.isr,
+            leader_recovery_state: response.leader_recovery_state.into(),
+            partition_epoch: response.partition_epoch,
         }
     };
     SubmitBody::AlterPartition(pb::AlterPartitionReply {
         error: number(r.error_code),
-        partitions: asked.iter().map(result).collect(),
+        partitions: requested.iter().map(result).collect(),
     })
 }
 
@@ -262,11 +262,12 @@ mod tests {
             ..pb::AlterPartitionItem::default()
         };
         let partitions = vec![item(&b, 3), item(&a, 0), item(&b, 1)];
-        let asked: Vec<_> = partitions.iter().map(|p| (p.topic_id.clone(), p.partition)).collect();
+        let requested: Vec<_> =
+            partitions.iter().map(|p| (p.topic_id.clone(), p.partition)).collect();
         let request = alteration(pb::AlterPartition { partitions, ..Default::default() });
-        let answer = |t: &theirs::AlterPartitionTopic| theirs::AlteredPartitionTopic {
+        let respond = |t: &theirs::AlterPartitionTopic| theirs::AlteredPartitionTopic {
             topic_id: t.topic_id,
-            // The last one has no answer.
+            // The last one has no result.
             partitions: t
                 .partitions
                 .iter()
@@ -279,18 +280,19 @@ mod tests {
                 .collect(),
         };
         let response = theirs::AlterPartitionResponse {
-            topics: request.topics.iter().map(answer).collect(),
+            topics: request.topics.iter().map(respond).collect(),
             ..theirs::AlterPartitionResponse::default()
         };
-        let SubmitBody::AlterPartition(got) = altered(&asked, response) else { panic!() };
-        let got: Vec<_> = got.partitions.iter().map(|p| (p.partition_epoch, p.error)).collect();
-        assert_eq!(got, [(13, 0), (10, 0), (0, -1)]);
+        let SubmitBody::AlterPartition(actual) = altered(&requested, response) else { panic!() };
+        let actual: Vec<_> =
+            actual.partitions.iter().map(|p| (p.partition_epoch, p.error)).collect();
+        assert_eq!(actual, [(13, 0), (10, 0), (0, -1)]);
     }
 
     #[test]
     fn a_principal_is_kafkas_bytes() {
-        let got = principal(&Principal::user("ab"), true).unwrap();
-        assert_eq!(got[..], *b"\0\0\x05User\x03ab\x01\0");
+        let actual = principal(&Principal::user("ab"), true).unwrap();
+        assert_eq!(actual[..], *b"\0\0\x05User\x03ab\x01\0");
         let long = principal(&Principal::user("x".repeat(200)), false).unwrap();
         assert_eq!(long[7..9], [0xc9, 0x01]);
     }

@@ -7,9 +7,9 @@ use tokio::sync::watch;
 
 use super::{
     Lead, Verdict,
-    admission::refusal,
+    admission::rejection,
     line_driver::{Line, LineError, METADATA_TOPIC},
-    tail::{News, Tail, TailError},
+    tail::{Tail, TailError, TailEvent},
 };
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
@@ -33,19 +33,19 @@ use crate::{
 
 /// The id of the metadata log's topic.
 const METADATA_ID: Uuid = Uuid::ONE;
-/// A controller that has no news answers after so long.
+/// A controller with no new records responds after so long.
 const WAIT_MS: i32 = 500;
-/// The same while batches are here that are not known to be committed, and the controller does not answer
+/// The same while batches here are not known to be committed, and the controller does not respond
 /// by itself once they are (Fetch before version 18).
 const SHORT_WAIT_MS: i32 = 10;
 const FETCH_BYTES: i32 = 8 << 20;
-/// The version of Fetch with which our followers ask their leaders, whoever these are: Kafka 3.9's.
+/// The version of Fetch that our followers send to their leaders, whoever these are: Kafka 3.9's.
 const OLDEST_FETCH: i16 = 17;
 /// The first version of Fetch in which followers say which high watermark they know (KIP-1166).
-const TELLS_HIGH_WATERMARK: i16 = 18;
+const HIGH_WATERMARK_VERSION: i16 = 18;
 /// How often it is looked whether Apache Kafka's controllers are back, while ours have no leader.
 const LOOK: Duration = Duration::from_secs(1);
-/// Pause before a controller is asked again that cannot help.
+/// Pause before retrying a controller that cannot help.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Why a controller is followed no longer.
@@ -58,7 +58,7 @@ enum End {
     #[error("the controller's response lacks the requested data")]
     Incomplete,
     #[error("the controller returned {0}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// The controllers that it knows, which may lead.
     #[error("it is not the active controller")]
     NotLeader(Vec<Address>),
@@ -79,7 +79,7 @@ pub(super) struct Follower {
     pub(super) tail: Tail,
     /// Kafka's controllers had unrelated metadata. That holds until a restart: their log grows by
     /// itself, and would soon pass for a later one, also after a takeover.
-    pub(super) saw_unrelated: bool,
+    pub(super) found_unrelated: bool,
 }
 
 impl Follower {
@@ -89,10 +89,10 @@ impl Follower {
         let mut complaints = BTreeMap::new();
         // Controllers in a row that could not be followed.
         let mut misses = 0;
-        for turn in 0.. {
-            let Some(at) = all.get(turn % all.len().max(1)).cloned() else { return };
+        for attempt in 0.. {
+            let Some(at) = all.get(attempt % all.len().max(1)).cloned() else { return };
             let Err(end) = self.follow(&at).await;
-            self.saw_unrelated |= matches!(end, End::Unrelated | End::Tail(TailError::Diverged));
+            self.found_unrelated |= matches!(end, End::Unrelated | End::Tail(TailError::Diverged));
             let followed = self.lead.send_replace(Lead::Unknown) != Lead::Unknown;
             self.tail.leave();
             self.relay.leads(Leadership { leader: None, ..self.leadership() });
@@ -104,7 +104,7 @@ impl Follower {
                 // One that was started by mistake leads nobody while Apache Kafka's do.
                 End::Ours if misses >= all.len() => self.go_over(&all).await,
                 End::Inadmissible(why) if *self.verdict.borrow() == Verdict::Open => {
-                    self.verdict.send_replace(Verdict::Refused(why));
+                    self.verdict.send_replace(Verdict::Rejected(why));
                     return;
                 }
                 End::Ours => {}
@@ -125,7 +125,7 @@ impl Follower {
                     }
                 }
             }
-            tokio::time::sleep(if self.saw_unrelated { LOOK } else { PAUSE }).await;
+            tokio::time::sleep(if self.found_unrelated { LOOK } else { PAUSE }).await;
         }
     }
 
@@ -142,7 +142,7 @@ impl Follower {
 
     /// Follows the controller at `at` for as long as it leads.
     async fn follow(&mut self, at: &Address) -> Result<Infallible, End> {
-        if self.saw_unrelated {
+        if self.found_unrelated {
             return Err(End::Unrelated);
         }
 
@@ -176,11 +176,11 @@ impl Follower {
         );
         loop {
             let request = self.fetch(&line, epoch);
-            let answer = line.ask(&request).await?;
-            if answer.error_code != ErrorCode::None {
-                return Err(End::Refused(answer.error_code));
+            let response = line.call(&request).await?;
+            if response.error_code != ErrorCode::None {
+                return Err(End::Rejected(response.error_code));
             }
-            let data = answer.responses.into_iter().next();
+            let data = response.responses.into_iter().next();
             let data = data.and_then(|topic| topic.partitions.into_iter().next());
             let data = data.ok_or(End::Incomplete)?;
             match data.error_code {
@@ -188,7 +188,7 @@ impl Follower {
                 ErrorCode::NotLeaderOrFollower
                 | ErrorCode::FencedLeaderEpoch
                 | ErrorCode::UnknownLeaderEpoch => return Err(End::NotLeader(Vec::new())),
-                other => return Err(End::Refused(other)),
+                other => return Err(End::Rejected(other)),
             }
             if data.snapshot_id.end_offset >= 0 {
                 let id =
@@ -200,16 +200,17 @@ impl Follower {
         }
     }
 
-    /// Asks for what comes after all that is here.
+    /// Requests what comes after all that is here.
     fn fetch(&self, line: &Line, epoch: i32) -> FetchRequest {
         let (fetch_offset, last_fetched_epoch) = self.tail.next();
-        let is_told = line.version(ApiKey::Fetch).is_some_and(|v| v >= TELLS_HIGH_WATERMARK);
-        let is_patient = is_told || !self.tail.is_ahead();
+        let sends_watermark =
+            line.version(ApiKey::Fetch).is_some_and(|v| v >= HIGH_WATERMARK_VERSION);
+        let may_wait = sends_watermark || !self.tail.is_ahead();
         let known = self.relay.high_watermark();
         FetchRequest {
             cluster_id: Some(self.settings.cluster_id.clone()),
             replica_state: ReplicaState { replica_id: self.settings.node_id.0, replica_epoch: -1 },
-            max_wait_ms: if is_patient { WAIT_MS } else { SHORT_WAIT_MS },
+            max_wait_ms: if may_wait { WAIT_MS } else { SHORT_WAIT_MS },
             max_bytes: FETCH_BYTES,
             topics: vec![FetchTopic {
                 topic: METADATA_TOPIC.to_owned(),
@@ -237,8 +238,8 @@ impl Follower {
         }
         for news in news {
             match news {
-                News::Change(update) => self.relay.publish(update),
-                News::Complete => {
+                TailEvent::Change(update) => self.relay.publish(update),
+                TailEvent::Complete => {
                     self.admit()?;
                     if !continues(&self.relay.image(), &self.tail.found().image) {
                         return Err(End::Unrelated);
@@ -250,7 +251,7 @@ impl Follower {
         Ok(taken?)
     }
 
-    /// Begins anew with a snapshot.
+    /// Restarts from a snapshot.
     async fn load_snapshot(
         &mut self,
         line: &mut Line,
@@ -276,15 +277,15 @@ impl Follower {
                     partitions: vec![partition],
                 }],
             };
-            let answer = line.ask(&request).await?;
-            if answer.error_code != ErrorCode::None {
-                return Err(End::Refused(answer.error_code));
+            let response = line.call(&request).await?;
+            if response.error_code != ErrorCode::None {
+                return Err(End::Rejected(response.error_code));
             }
-            let part = answer.topics.into_iter().next();
+            let part = response.topics.into_iter().next();
             let part = part.and_then(|topic| topic.partitions.into_iter().next());
             let part = part.ok_or(End::Incomplete)?;
             if part.error_code != ErrorCode::None {
-                return Err(End::Refused(part.error_code));
+                return Err(End::Rejected(part.error_code));
             }
             let more = part.unaligned_records;
             if more.is_empty() || part.position != position {
@@ -302,7 +303,7 @@ impl Follower {
     /// Judges the cluster, whose metadata is complete.
     fn admit(&self) -> Result<(), End> {
         if *self.verdict.borrow() == Verdict::Open {
-            if let Some(why) = refusal(self.tail.found()) {
+            if let Some(why) = rejection(self.tail.found()) {
                 return Err(End::Inadmissible(why));
             }
             self.verdict.send_replace(Verdict::Admitted);
@@ -342,7 +343,7 @@ impl Follower {
         self.tail = Tail::default();
     }
 
-    /// Waits until controllers of Apache Kafka answer, and none of ours leads.
+    /// Waits until controllers of Apache Kafka respond, and none of ours leads.
     async fn until_they_are_back(&self, all: &[Address]) {
         for at in all.iter().cycle() {
             tokio::time::sleep(LOOK).await;

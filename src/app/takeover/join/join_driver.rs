@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::{Lead, Verdict, carrier_driver::KafkaCarrier, follow_driver::Follower, tail::Tail};
+use super::{Lead, Verdict, follow_driver::Follower, tail::Tail, transport_driver::KafkaTransport};
 use crate::{
-    controller::Carrier,
+    controller::ControllerTransport,
     net::PeerConfig,
     quorum::{MetadataSource, ObserverSettings, QuorumError, Relay},
 };
@@ -15,7 +15,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Joined {
     relay: Arc<Relay>,
-    carrier: Arc<KafkaCarrier>,
+    transport: Arc<KafkaTransport>,
     verdict: watch::Receiver<Verdict>,
     task: JoinHandle<()>,
 }
@@ -28,20 +28,20 @@ impl Joined {
     pub fn start(settings: ObserverSettings, peer: PeerConfig) -> Result<Self, QuorumError> {
         let relay = Arc::new(Relay::new(&settings)?);
         let (lead, known) = watch::channel(Lead::Unknown);
-        let (verdict, told) = watch::channel(Verdict::Open);
-        let patience = settings.timeouts.fetch;
-        let carrier = KafkaCarrier { peer: peer.clone(), lead: known, idle: Mutex::default() };
+        let (verdict, verdict_rx) = watch::channel(Verdict::Open);
+        let timeout = settings.timeouts.fetch;
+        let transport = KafkaTransport { peer: peer.clone(), lead: known, idle: Mutex::default() };
         let follower = Follower {
             settings,
-            peer: PeerConfig { connect_timeout: patience, request_timeout: patience, ..peer },
+            peer: PeerConfig { connect_timeout: timeout, request_timeout: timeout, ..peer },
             relay: Arc::clone(&relay),
             lead,
             verdict,
             tail: Tail::default(),
-            saw_unrelated: false,
+            found_unrelated: false,
         };
         let task = tokio::spawn(follower.run());
-        Ok(Self { relay, carrier: Arc::new(carrier), verdict: told, task })
+        Ok(Self { relay, transport: Arc::new(transport), verdict: verdict_rx, task })
     }
 
     /// Where the broker learns metadata from.
@@ -52,19 +52,19 @@ impl Joined {
 
     /// The way to the controllers.
     #[must_use]
-    pub fn carrier(&self) -> Arc<dyn Carrier> {
-        Arc::clone(&self.carrier) as _
+    pub fn transport(&self) -> Arc<dyn ControllerTransport> {
+        Arc::clone(&self.transport) as _
     }
 
     /// Waits until it is known whether this broker can join.
     ///
     /// # Errors
     /// Why it cannot, and what to do.
-    pub async fn admitted(&self) -> Result<(), String> {
+    pub(crate) async fn admitted(&self) -> Result<(), String> {
         let mut verdict = self.verdict.clone();
         let known = verdict.wait_for(|v| *v != Verdict::Open).await;
         match known.as_deref() {
-            Ok(Verdict::Refused(why)) => Err(why.clone()),
+            Ok(Verdict::Rejected(why)) => Err(why.clone()),
             _ => Ok(()),
         }
     }

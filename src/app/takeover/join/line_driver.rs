@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// The version in which every controller is asked for those that it speaks.
+/// The version in which every controller is queried for those that it speaks.
 const FIRST_VERSION: i16 = 3;
 /// What a broker calls itself.
 const CLIENT_ID: &str = "vltava";
@@ -27,19 +27,19 @@ const CONTROLLERS: i8 = 2;
 /// The topic that is the metadata log.
 pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Why a controller gave no answer.
+/// Why a controller gave no response.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LineError {
     #[error(transparent)]
     Net(#[from] NetError),
     #[error("cannot decode its {0} response: {1}")]
-    Answer(ApiKey, DecodeError),
+    Decode(ApiKey, DecodeError),
     #[error("cannot encode the {0} request: {1}")]
-    Question(ApiKey, EncodeError),
+    Encode(ApiKey, EncodeError),
     #[error("no common version of {0}")]
     Unserved(ApiKey),
     #[error("it rejected {0}: {1}")]
-    Refused(ApiKey, ErrorCode),
+    Rejected(ApiKey, ErrorCode),
 }
 
 /// An open connection.
@@ -47,23 +47,23 @@ pub(super) enum LineError {
 pub(super) struct Line {
     peer: PeerClient,
     versions: Vec<ApiVersion>,
-    asked: i32,
+    correlation_id: i32,
 }
 
 impl Line {
     pub(super) async fn open(at: &Address, config: &PeerConfig) -> Result<Self, LineError> {
         let peer = PeerClient::connect(&at.host, at.port, config).await?;
-        let mut line = Self { peer, versions: Vec::new(), asked: 0 };
+        let mut line = Self { peer, versions: Vec::new(), correlation_id: 0 };
         let request = ApiVersionsRequest {
             client_software_name: CLIENT_ID.to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
             ..ApiVersionsRequest::default()
         };
-        let answer = line.call(&request, FIRST_VERSION).await?;
-        if answer.error_code != ErrorCode::None {
-            return Err(LineError::Refused(ApiKey::ApiVersions, answer.error_code));
+        let response = line.call_in(&request, FIRST_VERSION).await?;
+        if response.error_code != ErrorCode::None {
+            return Err(LineError::Rejected(ApiKey::ApiVersions, response.error_code));
         }
-        line.versions = answer.api_keys;
+        line.versions = response.api_keys;
         Ok(line)
     }
 
@@ -74,7 +74,7 @@ impl Line {
         (newest >= theirs.min_version.max(api.min_version())).then_some(newest)
     }
 
-    /// Whether a controller of Vltava answers here: it takes no registration over Kafka's protocol.
+    /// Whether a Vltava controller responds here: it takes no registration over Kafka's protocol.
     pub(super) fn is_ours(&self) -> bool {
         let serves = |api: ApiKey| self.versions.iter().any(|v| v.api_key == api.code());
         serves(ApiKey::DescribeQuorum)
@@ -82,23 +82,23 @@ impl Line {
             && !serves(ApiKey::Produce)
     }
 
-    pub(super) async fn ask<R: Request>(&mut self, request: &R) -> Result<R::Response, LineError> {
+    pub(super) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response, LineError> {
         let version = self.version(R::KEY).ok_or(LineError::Unserved(R::KEY))?;
-        self.call(request, version).await
+        self.call_in(request, version).await
     }
 
-    async fn call<R: Request>(
+    async fn call_in<R: Request>(
         &mut self,
         request: &R,
         version: i16,
     ) -> Result<R::Response, LineError> {
-        self.asked = self.asked.wrapping_add(1);
-        let question = frame::encode_request(self.asked, Some(CLIENT_ID), request, version);
-        let question = question.map_err(|e| LineError::Question(R::KEY, e))?;
-        let answer = self.peer.call(question).await?;
-        let (_, answer) =
-            frame::decode_response(&answer, version).map_err(|e| LineError::Answer(R::KEY, e))?;
-        Ok(answer)
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let encoded = frame::encode_request(self.correlation_id, Some(CLIENT_ID), request, version);
+        let encoded = encoded.map_err(|e| LineError::Encode(R::KEY, e))?;
+        let response = self.peer.call(encoded).await?;
+        let (_, response) =
+            frame::decode_response(&response, version).map_err(|e| LineError::Decode(R::KEY, e))?;
+        Ok(response)
     }
 
     /// Where the controllers listen that this one knows.
@@ -107,8 +107,8 @@ impl Line {
             endpoint_type: CONTROLLERS,
             ..DescribeClusterRequest::default()
         };
-        let answer = self.ask(&request).await?;
-        let known = answer.brokers.into_iter();
+        let response = self.call(&request).await?;
+        let known = response.brokers.into_iter();
         Ok(known
             .filter_map(|node| Some(Address { host: node.host, port: node.port.try_into().ok()? }))
             .collect())
@@ -120,11 +120,11 @@ impl Line {
             topic_name: METADATA_TOPIC.to_owned(),
             partitions: vec![QuorumPartitionRequest { partition_index: 0 }],
         };
-        let mut answer = self.ask(&DescribeQuorumRequest { topics: vec![topic] }).await?;
-        if answer.error_code != ErrorCode::None {
-            return Err(LineError::Refused(ApiKey::DescribeQuorum, answer.error_code));
+        let mut response = self.call(&DescribeQuorumRequest { topics: vec![topic] }).await?;
+        if response.error_code != ErrorCode::None {
+            return Err(LineError::Rejected(ApiKey::DescribeQuorum, response.error_code));
         }
-        let told = answer.topics.pop().and_then(|mut topic| topic.partitions.pop());
-        Ok(told.filter(|p| p.error_code == ErrorCode::None))
+        let reported = response.topics.pop().and_then(|mut topic| topic.partitions.pop());
+        Ok(reported.filter(|p| p.error_code == ErrorCode::None))
     }
 }

@@ -3,8 +3,8 @@
 //!
 //! * [`follow_driver`]: the metadata log, read as an observer into a [`tail`], until our own controllers
 //!   take over.
-//! * [`carrier_driver`]: what the broker asks of the active controller, and what clients ask of it.
-//! * [`line_driver`]: a connection to a controller; [`commands`]: questions and answers, translated.
+//! * [`transport_driver`]: the broker's and its clients' requests to the active controller.
+//! * [`line_driver`]: a controller connection; [`commands`]: translated requests and responses.
 //! * [`admission`]: whether this broker can serve there at all.
 //! * [`disks_driver`]: whether these controllers are the ones that assigned its logs.
 //!
@@ -13,22 +13,22 @@
 //!
 //! # A broker under Apache Kafka's controllers
 //! 1. `takeover/join/follow_driver` fetches `__cluster_metadata` as an observer.
-//!    `takeover/join/tail` holds back uncommitted records, `takeover/kafka/fold` builds images, and
+//!    `takeover/join/tail` buffers uncommitted records, `takeover/kafka/fold` builds images, and
 //!    `quorum/observe/relay` publishes them as usual.
-//! 2. The broker's controller requests go through `controller/drivers/carrier_driver`, which
-//!    `takeover/join/carrier_driver` implements over Kafka's protocol. Client requests are
+//! 2. The broker's controller requests go through `controller/drivers/transport_driver`, which
+//!    `takeover/join/transport_driver` implements over Kafka's protocol. Client requests are
 //!    forwarded in an Envelope (`server/forward`).
 //! 3. When Vltava controllers respond at those addresses, an ordinary observer feeds the relay, and
 //!    that transport closes.
 
 mod admission;
-mod carrier_driver;
 mod commands;
 mod disks_driver;
 mod follow_driver;
 mod join_driver;
 mod line_driver;
 mod tail;
+mod transport_driver;
 
 pub(crate) use disks_driver::check_disks;
 pub use join_driver::Joined;
@@ -53,5 +53,5 @@ enum Verdict {
     Open,
     Admitted,
     /// Why not, and what to do.
-    Refused(String),
+    Rejected(String),
 }

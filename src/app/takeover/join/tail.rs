@@ -22,8 +22,8 @@ use crate::{
 
 /// What became known.
 #[derive(Debug)]
-pub(super) enum News {
-    /// The image is complete for the first time since the log was begun anew.
+pub(super) enum TailEvent {
+    /// The image is complete for the first time since the log was reset.
     Complete,
     /// A change of it.
     Change(Update),
@@ -47,7 +47,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Begins anew behind a snapshot.
+    /// Restarts after a snapshot.
     pub(super) fn after(found: KafkaMetadata) -> Self {
         Self { fold: LogFold::new(found), ..Self::default() }
     }
@@ -74,14 +74,14 @@ impl Tail {
         self.ahead.clear();
     }
 
-    /// Takes in what a controller sent, and tells in `news` what is committed.
+    /// Takes in what a controller sent, and reports in `news` what is committed.
     ///
     /// # Errors
     /// See [`TailError`].
     pub(super) fn take(
         &mut self,
         data: &PartitionData,
-        news: &mut Vec<News>,
+        news: &mut Vec<TailEvent>,
     ) -> Result<(), TailError> {
         if data.diverging_epoch.epoch >= 0 {
             // What is committed stays: only what lies ahead of it can be another's.
@@ -106,13 +106,13 @@ impl Tail {
             && header.next_offset() <= data.high_watermark
         {
             let change = self.fold.take(header, batch)?;
-            news.extend(change.filter(|_| self.is_complete).map(News::Change));
+            news.extend(change.filter(|_| self.is_complete).map(TailEvent::Change));
             self.ahead.pop_front();
         }
         let end = self.fold.found.id.end;
         if !self.is_complete && data.high_watermark >= 0 && end >= data.high_watermark {
             self.is_complete = true;
-            news.push(News::Complete);
+            news.push(TailEvent::Complete);
         }
         Ok(())
     }
@@ -144,12 +144,14 @@ mod tests {
         PartitionData { high_watermark, records, ..PartitionData::default() }
     }
 
-    fn told(tail: &mut Tail, data: &PartitionData) -> String {
+    fn describe(tail: &mut Tail, data: &PartitionData) -> String {
         let mut news = Vec::new();
         tail.take(data, &mut news).unwrap();
-        let word = |n: &News| match n {
-            News::Complete => format!("all {}", tail.found().image.topics().len()),
-            News::Change(u) => format!("{} at {}", u.image.topics().len(), u.image.position.offset),
+        let word = |n: &TailEvent| match n {
+            TailEvent::Complete => format!("all {}", tail.found().image.topics().len()),
+            TailEvent::Change(u) => {
+                format!("{} at {}", u.image.topics().len(), u.image.position.offset)
+            }
         };
         news.iter().map(word).collect::<Vec<_>>().join(", ")
     }
@@ -158,27 +160,27 @@ mod tests {
     fn only_what_is_committed_counts() {
         let mut tail = Tail::default();
         let first = [batch(0, 1, &["a", "b"]), batch(2, 1, &["c"])];
-        // Not complete before all is here that was committed when it was asked for.
-        assert_eq!(told(&mut tail, &sent(3, &first[..1])), "");
+        // Not complete before all is here that was committed when it was requested.
+        assert_eq!(describe(&mut tail, &sent(3, &first[..1])), "");
         assert_eq!((tail.next(), tail.is_ahead()), ((2, 1), false));
-        assert_eq!(told(&mut tail, &sent(3, &first[1..])), "all 3");
+        assert_eq!(describe(&mut tail, &sent(3, &first[1..])), "all 3");
         // Two more, one of them known to be committed; the last is cut short.
         let cut = batch(5, 1, &["f"]).slice(..70);
         let more = [batch(3, 1, &["d"]), batch(4, 1, &["e"]), cut];
-        assert_eq!(told(&mut tail, &sent(4, &more)), "4 at 3");
+        assert_eq!(describe(&mut tail, &sent(4, &more)), "4 at 3");
         assert_eq!((tail.next(), tail.is_ahead()), ((5, 1), true));
-        assert_eq!(told(&mut tail, &sent(5, &[])), "5 at 4");
+        assert_eq!(describe(&mut tail, &sent(5, &[])), "5 at 4");
     }
 
     #[test]
     fn what_another_leader_does_not_have_is_forgotten() {
         let mut tail = Tail::default();
-        told(&mut tail, &sent(1, &[batch(0, 1, &["a"]), batch(1, 1, &["b"])]));
+        describe(&mut tail, &sent(1, &[batch(0, 1, &["a"]), batch(1, 1, &["b"])]));
         let parts = EpochEndOffset { epoch: 1, end_offset: 1 };
         let diverging = PartitionData { diverging_epoch: parts, ..PartitionData::default() };
-        assert_eq!(told(&mut tail, &diverging), "");
+        assert_eq!(describe(&mut tail, &diverging), "");
         assert_eq!(tail.next(), (1, 1));
-        assert_eq!(told(&mut tail, &sent(2, &[batch(1, 2, &["c"])])), "2 at 1");
+        assert_eq!(describe(&mut tail, &sent(2, &[batch(1, 2, &["c"])])), "2 at 1");
         assert!(tail.found().image.topics().by_name("b").is_none());
         let refused = tail.take(&diverging, &mut Vec::new());
         assert!(matches!(refused, Err(TailError::Diverged)), "what is committed cannot change");

@@ -35,7 +35,7 @@ const NO_OP: u32 = 20;
 const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
-/// Controllers register anew with whoever leads.
+/// Controllers re-register with whoever leads.
 const REGISTER_CONTROLLER: u32 = 27;
 const UNREGISTER_CONTROLLER: u32 = 29;
 

@@ -53,7 +53,7 @@ pub(in crate::takeover) fn known_at(version: i16, mut record: Record) -> Record 
 }
 
 /// The record as the value of one of Kafka's, for a snapshot at metadata version `version`; `None` for
-/// controllers, who register anew, and for changes, which no snapshot has.
+/// controllers, which re-register, and for changes, which no snapshot has.
 pub(in crate::takeover) fn value(
     record: &Record,
     version: i16,

@@ -43,7 +43,7 @@ pub enum Fault {
 
 /// A log that is read batch by batch.
 #[derive(Debug, Default)]
-pub struct LogFold {
+pub(crate) struct LogFold {
     /// What has been read.
     pub found: KafkaMetadata,
     /// Records of a transaction that has not ended.
@@ -53,7 +53,7 @@ pub struct LogFold {
 impl LogFold {
     /// Goes on from `found`.
     #[must_use]
-    pub const fn new(found: KafkaMetadata) -> Self {
+    pub(crate) const fn new(found: KafkaMetadata) -> Self {
         Self { found, open: None }
     }
 
@@ -62,7 +62,11 @@ impl LogFold {
     ///
     /// # Errors
     /// See [`Fault`].
-    pub fn take(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<Option<Update>, Fault> {
+    pub(crate) fn take(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> Result<Option<Update>, Fault> {
         let found = &mut self.found;
         if header.next_offset() <= found.id.end {
             return Ok(None);
@@ -103,7 +107,7 @@ impl LogFold {
 
 /// A snapshot that is read batch by batch.
 #[derive(Debug, Default)]
-pub struct SnapshotFold {
+pub(crate) struct SnapshotFold {
     records: Vec<Record>,
     voters: Option<Vec<DynamicVoter>>,
     zk_migration: i8,
@@ -115,7 +119,7 @@ impl SnapshotFold {
     ///
     /// # Errors
     /// See [`Fault`].
-    pub fn take(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn take(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), Fault> {
         self.is_whole =
             header.is_control() && control(header, batch)? == ControlType::SnapshotFooter;
         if header.is_control() {
@@ -137,7 +141,7 @@ impl SnapshotFold {
     ///
     /// # Errors
     /// It is cut short, or its records make no metadata.
-    pub fn finish(self, id: SnapshotId) -> Result<KafkaMetadata, Fault> {
+    pub(crate) fn finish(self, id: SnapshotId) -> Result<KafkaMetadata, Fault> {
         let Self { mut records, voters, zk_migration, is_whole } = self;
         if !is_whole {
             return Err(Fault::Damaged(id.end, "it is truncated".to_owned()));
@@ -157,7 +161,7 @@ impl SnapshotFold {
 ///
 /// # Errors
 /// See [`Fault`].
-pub fn snapshot_of(id: SnapshotId, bytes: &[u8]) -> Result<KafkaMetadata, Fault> {
+pub(crate) fn snapshot_of(id: SnapshotId, bytes: &[u8]) -> Result<KafkaMetadata, Fault> {
     let damaged = |e: BatchError| Fault::Damaged(id.end, e.to_string());
     let mut fold = SnapshotFold::default();
     for batch in batches(bytes) {
@@ -181,8 +185,8 @@ fn control(header: &BatchHeader, batch: &[u8]) -> Result<ControlType, Fault> {
 
 /// The voters that a control batch names.
 fn recorded_voters(batch: &[u8]) -> Result<Option<Vec<DynamicVoter>>, Fault> {
-    let told = BootstrapFile::decode(batch).map_err(|e| Fault::Damaged(0, e.to_string()))?;
-    Ok((!told.voters.is_empty()).then_some(told.voters))
+    let reported = BootstrapFile::decode(batch).map_err(|e| Fault::Damaged(0, e.to_string()))?;
+    Ok((!reported.voters.is_empty()).then_some(reported.voters))
 }
 
 /// Gives the value of each record of a batch, with its offset.

@@ -88,28 +88,28 @@ pub enum KafkaLogError {
     },
 }
 
-/// Reads the metadata in `folder`, a node's `__cluster_metadata-0`; `None` if it has none.
+/// Reads the metadata in `partition_dir`, a node's `__cluster_metadata-0`; `None` if it has none.
 ///
 /// # Errors
 /// See [`KafkaLogError`]: nothing of it can be used then.
-pub fn read(fs: &dyn Fs, folder: &Path) -> Result<Option<KafkaMetadata>, KafkaLogError> {
+pub fn read(fs: &dyn Fs, partition_dir: &Path) -> Result<Option<KafkaMetadata>, KafkaLogError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
         move |source| KafkaLogError::Io { path, source }
     };
-    let entries = match fs.read_dir(folder) {
+    let entries = match fs.read_dir(partition_dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-        entries => entries.map_err(failed(folder))?,
+        entries => entries.map_err(failed(partition_dir))?,
     };
     let mut segments: Vec<_> = entries
         .iter()
         .filter(|e| e.len > 0 && matches!(names::parse_file(&e.name), Some((_, names::LOG))))
-        .map(|e| folder.join(&e.name))
+        .map(|e| partition_dir.join(&e.name))
         .collect();
     segments.sort_unstable();
     let mut snapshots: Vec<_> = entries
         .iter()
-        .filter_map(|e| SnapshotId::of_file(&e.name).map(|id| (id, folder.join(&e.name))))
+        .filter_map(|e| SnapshotId::of_file(&e.name).map(|id| (id, partition_dir.join(&e.name))))
         .collect();
     snapshots.sort_unstable();
     let mut reader = Reader { fs, fold: LogFold::default() };
@@ -133,7 +133,7 @@ pub fn read(fs: &dyn Fs, folder: &Path) -> Result<Option<KafkaMetadata>, KafkaLo
     if let Some(damaged) = damaged.filter(|_| reader.fold.found.id == SnapshotId::default()) {
         return Err(damaged);
     }
-    let path = folder.join(QUORUM_STATE);
+    let path = partition_dir.join(QUORUM_STATE);
     let promised = promised_epoch(fs, &path).map_err(failed(&path))?;
     let mut found = reader.fold.found;
     found.epoch = found.id.epoch.max(promised);
@@ -144,7 +144,7 @@ pub fn read(fs: &dyn Fs, folder: &Path) -> Result<Option<KafkaMetadata>, KafkaLo
 ///
 /// # Errors
 /// See [`KafkaLogError`].
-pub fn read_snapshot(
+pub(crate) fn read_snapshot(
     fs: &dyn Fs,
     id: SnapshotId,
     path: &Path,
@@ -161,9 +161,12 @@ fn quorum_state(fs: &dyn Fs, path: &Path) -> io::Result<Option<serde_json::Value
     }
 }
 
-/// The `controller.quorum.voters` that Kafka last ran with in `folder`, if it left them there.
-pub(in crate::takeover) fn static_voters(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<NodeId>> {
-    let state = quorum_state(fs, &folder.join(QUORUM_STATE))?.unwrap_or_default();
+/// The `controller.quorum.voters` that Kafka last ran with in `partition_dir`, if it left them there.
+pub(in crate::takeover) fn static_voters(
+    fs: &dyn Fs,
+    partition_dir: &Path,
+) -> io::Result<Vec<NodeId>> {
+    let state = quorum_state(fs, &partition_dir.join(QUORUM_STATE))?.unwrap_or_default();
     let voters = state.get("currentVoters").and_then(serde_json::Value::as_array);
     let id = |voter: &serde_json::Value| voter.get("voterId")?.as_i64()?.try_into().ok();
     Ok(voters.into_iter().flatten().filter_map(id).map(NodeId).collect())

@@ -3,6 +3,6 @@
 
 pub mod decode;
 pub(super) mod encode;
-pub mod fold;
+pub(crate) mod fold;
 pub mod log;
-pub mod snapshot;
+pub(crate) mod snapshot;

@@ -34,7 +34,7 @@ impl SnapshotId {
 
     /// Reads a file's name; `None` if it is no snapshot's.
     #[must_use]
-    pub fn of_file(name: &str) -> Option<Self> {
+    pub(crate) fn of_file(name: &str) -> Option<Self> {
         let (end, epoch) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         let digits = |s: &str, n| s.len() == n && s.bytes().all(|b| b.is_ascii_digit());
         (digits(end, 20) && digits(epoch, 10))
@@ -76,7 +76,7 @@ pub fn encode(
 
 /// The metadata version of an image.
 #[must_use]
-pub fn version_of(image: &Image) -> i16 {
+pub(crate) fn version_of(image: &Image) -> i16 {
     image.features().level(METADATA_VERSION)
 }
 

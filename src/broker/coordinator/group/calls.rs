@@ -35,45 +35,45 @@ pub struct Client {
     /// The peer's address as Java prints it: `/127.0.0.1`.
     pub host: Arc<str>,
     /// Which topics they see; kept by nobody but members that are here.
-    pub sight: Sight,
+    pub topic_filter: TopicFilter,
 }
 
 impl Client {
     /// A client that sees all topics.
     #[must_use]
     pub fn new(id: Arc<str>, host: Arc<str>) -> Self {
-        Self { id, host, sight: Sight::default() }
+        Self { id, host, topic_filter: TopicFilter::default() }
     }
 }
 
-type Sees = dyn Fn(&str) -> bool + Send + Sync;
+type TopicPredicate = dyn Fn(&str) -> bool + Send + Sync;
 
 /// Which topics somebody sees, by their names; all, unless it is said. It is no part of what they are.
 #[derive(Clone, Default)]
-pub struct Sight(Option<Arc<Sees>>);
+pub struct TopicFilter(Option<Arc<TopicPredicate>>);
 
-impl Sight {
-    /// As `sees` says.
-    pub fn of(sees: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
-        Self(Some(Arc::new(sees)))
+impl TopicFilter {
+    /// The topics that `can_see` accepts.
+    pub fn of(can_see: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(can_see)))
     }
 
     /// Whether they see this topic.
     #[must_use]
     pub fn has(&self, topic: &str) -> bool {
-        self.0.as_ref().is_none_or(|sees| sees(topic))
+        self.0.as_ref().is_none_or(|can_see| can_see(topic))
     }
 }
 
-impl PartialEq for Sight {
+impl PartialEq for TopicFilter {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Sight {}
+impl Eq for TopicFilter {}
 
-impl std::fmt::Debug for Sight {
+impl std::fmt::Debug for TopicFilter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(if self.0.is_some() { "Some" } else { "All" })
     }
@@ -102,19 +102,19 @@ pub enum Call {
     DeleteOffsets(DeleteOffsetsCall),
     /// These topics are gone: their offsets go too.
     TopicsDeleted(Vec<(Arc<str>, Uuid)>),
-    /// TxnOffsetCommit; answered as OffsetCommit is.
+    /// TxnOffsetCommit; same reply as OffsetCommit.
     TxnCommit(TxnCommitCall),
     /// WriteTxnMarkers, for this partition.
     EndTxn(EndTxnCall),
     /// ShareGroupHeartbeat.
     ShareHeartbeat(Box<ShareHeartbeatCall>),
-    /// AlterShareGroupOffsets; answered when the share coordinators have done it.
+    /// AlterShareGroupOffsets; replies when the share coordinators have done it.
     AlterShareOffsets(AlterShareOffsetsCall),
-    /// DeleteShareGroupOffsets, before the share coordinators are asked.
+    /// DeleteShareGroupOffsets, before the share coordinators are called.
     DeleteShareOffsets(DeleteShareOffsetsCall),
     /// The share coordinators have forgotten these topics of a group.
     ShareOffsetsDeleted(Arc<str>, Vec<Uuid>),
-    /// DeleteGroups, before the share coordinators are asked.
+    /// DeleteGroups, before the share coordinators are called.
     BeginShareDeletions(Vec<Arc<str>>),
     /// StreamsGroupHeartbeat.
     StreamsHeartbeat(Box<StreamsHeartbeatCall>),
@@ -122,7 +122,7 @@ pub enum Call {
     DescribeTopology(DescribeTopologyCall),
 }
 
-/// The answer to a [`Call`], variant for variant.
+/// The reply to a [`Call`], variant for variant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// To [`Call::Join`].
@@ -179,14 +179,14 @@ pub struct ListedGroup {
 /// What a shard wants done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Answer the caller. A token that has been answered before is passed over.
+    /// Reply to the caller. A token that has been replied to before is ignored.
     Reply {
         /// Who waits.
         token: Token,
         /// With what.
         reply: Reply,
     },
-    /// Append these records as one batch, then tell the shard by `Shard::appended`, before any
+    /// Append these records as one batch, then notify the shard by `Shard::appended`, before any
     /// other call.
     Append {
         /// Given back with the result.
@@ -201,21 +201,21 @@ pub enum Effect {
         /// What to append.
         write: TxnWrite,
     },
-    /// Look up what these regular expressions stand for, by `regexes::resolve`, and tell the shard
+    /// Look up what these regular expressions match, by `regexes::resolve`, and notify the shard
     /// by `Shard::regexes_resolved`, at any time.
     ResolveRegexes {
-        /// The group that asks.
+        /// The requesting group.
         group: Arc<str>,
-        /// The member whose heartbeat was the occasion.
+        /// The member whose heartbeat was the trigger.
         member: Arc<str>,
         /// The expressions.
         regexes: Regexes,
         /// The metadata to look in.
         image: Arc<Image>,
         /// Which topics that member sees.
-        sight: Sight,
+        topic_filter: TopicFilter,
     },
-    /// Have the share coordinators set these partitions anew, and tell the shard by
+    /// Have the share coordinators reinitialize these partitions, and notify the shard by
     /// `Shard::shares_initialized`, at any time.
     InitializeShares(ShareInitialization),
     /// For the log of the broker: a group rebalances, and why.

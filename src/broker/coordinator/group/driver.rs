@@ -1,5 +1,5 @@
-//! The groups that this broker coordinates: what their shards need of the shell, and what beside the
-//! log they have done: regular expressions looked up, share partitions initialized. May wait.
+//! The groups that this broker coordinates: their shards' runtime hooks, and the work outside the
+//! log: regular expressions looked up, share partitions initialized. May wait.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use super::{
     regexes,
     settings::Settings,
     shard::Shard,
-    standing::GroupStanding,
+    status::GroupStatus,
 };
 use crate::{
     base::{
@@ -27,19 +27,19 @@ use crate::{
         runtime::{
             calls::expect_reply,
             ports::ShardLog,
-            shell_driver::{Host, Shared, Shell},
+            shards_driver::{CoordinatorRuntime, Host, Shared},
         },
         share_state::persister::SharePersister,
     },
     metadata::Image,
     record::{Codec, Compression},
-    sched::turn,
+    sched::time_slice,
 };
 
 /// The groups this broker coordinates. A cheap handle; clones share everything.
-pub type Coordinators = Shell<GroupHost>;
+pub type Coordinators = CoordinatorRuntime<GroupHost>;
 
-/// What groups need beside the shell.
+/// What groups need beside the runtime.
 #[derive(Debug)]
 pub struct GroupHost {
     settings: Arc<Settings>,
@@ -71,28 +71,31 @@ impl Host for GroupHost {
     }
 
     fn carry_out(
-        shell: &Shell<Self>,
+        coordinator: &CoordinatorRuntime<Self>,
         shared: &Shared<Self>,
         (partition, _): (PartitionId, i32),
         effect: Effect,
     ) {
-        let (later, shared) = (shell.clone(), shared.clone());
+        let (later, shared) = (coordinator.clone(), shared.clone());
         match effect {
             // There may be very many topics.
-            Effect::ResolveRegexes { group, member, regexes, image, sight } => {
-                shell.spawn_blocking(move || {
-                    let resolved = regexes::resolve(&image, &regexes, &sight, later.at().wall_ms);
-                    later.tell(partition, &shared, |shard, now, out| {
+            Effect::ResolveRegexes { group, member, regexes, image, topic_filter } => {
+                coordinator.spawn_blocking(move || {
+                    let resolved =
+                        regexes::resolve(&image, &regexes, &topic_filter, later.at().wall_ms);
+                    later.notify(partition, &shared, |shard, now, out| {
                         shard.regexes_resolved(&group, &member, resolved, now, out);
                     });
                 });
             }
-            Effect::InitializeShares(asked) => shell.spawn(turn::follow_up(async move {
-                let codes = later.initialize_shares(&asked).await;
-                later.tell(partition, &shared, |shard, now, out| {
-                    shard.shares_initialized(asked.id, codes, now, out);
-                });
-            })),
+            Effect::InitializeShares(requested) => {
+                coordinator.spawn(time_slice::follow_up(async move {
+                    let codes = later.initialize_shares(&requested).await;
+                    later.notify(partition, &shared, |shard, now, out| {
+                        shard.shares_initialized(requested.id, codes, now, out);
+                    });
+                }))
+            }
             Effect::Rebalance(Rebalance { group, epoch, member, why, .. }) => {
                 let (group, member) = (&*group, member.as_deref().unwrap_or_default());
                 tracing::info!(group, epoch, member, why, "Preparing to rebalance group");
@@ -125,7 +128,14 @@ pub fn start(
         image: ArcSwap::default(),
         persister: OnceLock::new(),
     };
-    Shell::around(host, log, clock, partitions, load_buffer_bytes, Shard::explain_too_large)
+    CoordinatorRuntime::around(
+        host,
+        log,
+        clock,
+        partitions,
+        load_buffer_bytes,
+        Shard::explain_too_large,
+    )
 }
 
 impl Coordinators {
@@ -143,10 +153,10 @@ impl Coordinators {
         start(log, clock, entropy, settings, 0)
     }
 
-    /// The way to the share coordinators; told once, before the first election. Until then share
+    /// The port to the share coordinators; set once, before the first election. Until then share
     /// groups cannot have partitions initialized.
     pub fn set_share_persister(&self, persister: Arc<dyn SharePersister>) {
-        // Told again, the first stays.
+        // If set again, the first stays.
         let _ = self.host().persister.set(persister);
     }
 
@@ -154,7 +164,7 @@ impl Coordinators {
     ///
     /// # Errors
     /// `CoordinatorNotAvailable` while there is none.
-    pub fn share_persister(&self) -> Result<&Arc<dyn SharePersister>, ErrorCode> {
+    pub(crate) fn share_persister(&self) -> Result<&Arc<dyn SharePersister>, ErrorCode> {
         self.host().persister.get().ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
@@ -179,7 +189,7 @@ impl Coordinators {
     /// How the groups stand that this broker coordinates. Those that are still being loaded are left
     /// out.
     #[must_use]
-    pub fn standing(&self) -> Vec<GroupStanding> {
+    pub fn status(&self) -> Vec<GroupStatus> {
         self.look(Shard::all_groups).into_iter().flatten().collect()
     }
 
@@ -209,8 +219,8 @@ impl Coordinators {
         }
         let deleted = by_partition.into_iter().map(|(partition, groups)| async move {
             let (groups, mut refused) = self.forget_share_groups(partition, groups).await;
-            let asked = self.ask(partition, Call::DeleteGroups(groups.clone())).await;
-            refused.extend(expect_reply!(asked, Reply::DeleteGroups, |error| {
+            let result = self.call(partition, Call::DeleteGroups(groups.clone())).await;
+            refused.extend(expect_reply!(result, Reply::DeleteGroups, |error| {
                 groups.into_iter().map(|g| (g, error)).collect::<Vec<_>>()
             }));
             refused
@@ -218,11 +228,11 @@ impl Coordinators {
         join_all(deleted).await.into_iter().flatten().collect()
     }
 
-    /// A transaction that has offsets in `partition` ends: they count, or are dropped. Answers once
+    /// A transaction that has offsets in `partition` ends: they apply, or are dropped. Returns once
     /// the marker is committed; errors are as the transaction's coordinator knows them.
     pub async fn end_txn(&self, partition: PartitionId, call: EndTxnCall) -> ErrorCode {
-        let asked = self.ask(partition, Call::EndTxn(call)).await;
-        match expect_reply!(asked, Reply::EndTxn, |error| error) {
+        let result = self.call(partition, Call::EndTxn(call)).await;
+        match expect_reply!(result, Reply::EndTxn, |error| error) {
             ErrorCode::CoordinatorNotAvailable
             | ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::NotCoordinator => ErrorCode::NotLeaderOrFollower,

@@ -1,12 +1,12 @@
-//! A shard as its shell sees it: it is loaded, takes calls, is told what became of its appends, and
+//! A shard as its runtime sees it: it is loaded, takes calls and the results of its appends, and
 //! wakes for its deadlines. Synchronous.
 
 use super::{
     batches::{Encoding, encode, encode_in_txn},
     calls::{Call, Effect, Reply},
+    context::{AfterAppend, GroupContext},
     records::Record,
     shard::{Shard, finish},
-    turn::{Then, Turn},
 };
 use crate::{
     base::{ErrorCode, Mono, Now, Offset},
@@ -77,7 +77,7 @@ impl Machine for Shard {
 
     fn replay_uncommitted(&mut self, end: Offset) {
         if self.pending.is_empty() {
-            self.push_pending(end - 1, Mono::NEVER, Then::Nothing);
+            self.push_pending(end - 1, Mono::NEVER, AfterAppend::Nothing);
         }
     }
 
@@ -86,26 +86,26 @@ impl Machine for Shard {
         if let Some(reply) = refused.or_else(|| self.refused_by_streams_group(&call)) {
             return out.push(Effect::Reply { token, reply });
         }
-        self.turn(now, out, |shard, turn| match call {
-            Call::ConsumerHeartbeat(call) => shard.consumer_heartbeat(token, &call, turn),
-            Call::StreamsHeartbeat(call) => shard.streams_heartbeat(token, &call, turn),
-            Call::DescribeTopology(call) => shard.describe_topology(token, call, turn),
-            call if shard.is_for_consumers(&call) => shard.consumer_call(token, &call, turn),
-            Call::Join(call) => shard.join(token, &call, turn),
-            Call::Sync(call) => shard.sync(token, &call, turn),
-            Call::Heartbeat(call) => shard.heartbeat(token, &call, turn),
-            Call::Leave(call) => shard.leave(token, &call, turn),
-            Call::Commit(call) => shard.commit(token, &call, turn),
-            Call::Fetch(call) => shard.fetch(token, &call, turn),
-            Call::DeleteGroups(groups) => shard.delete_groups(token, groups, turn),
-            Call::DeleteOffsets(call) => shard.delete_offsets(token, &call, turn),
+        self.with_context(now, out, |shard, ctx| match call {
+            Call::ConsumerHeartbeat(call) => shard.consumer_heartbeat(token, &call, ctx),
+            Call::StreamsHeartbeat(call) => shard.streams_heartbeat(token, &call, ctx),
+            Call::DescribeTopology(call) => shard.describe_topology(token, call, ctx),
+            call if shard.is_for_consumers(&call) => shard.consumer_call(token, &call, ctx),
+            Call::Join(call) => shard.join(token, &call, ctx),
+            Call::Sync(call) => shard.sync(token, &call, ctx),
+            Call::Heartbeat(call) => shard.heartbeat(token, &call, ctx),
+            Call::Leave(call) => shard.leave(token, &call, ctx),
+            Call::Commit(call) => shard.commit(token, &call, ctx),
+            Call::Fetch(call) => shard.fetch(token, &call, ctx),
+            Call::DeleteGroups(groups) => shard.delete_groups(token, groups, ctx),
+            Call::DeleteOffsets(call) => shard.delete_offsets(token, &call, ctx),
             Call::TopicsDeleted(topics) => {
-                let records = shard.topics_deleted(&topics, turn.now);
-                finish(records, token, Reply::TopicsDeleted(ErrorCode::None), turn);
+                let records = shard.topics_deleted(&topics, ctx.now);
+                finish(records, token, Reply::TopicsDeleted(ErrorCode::None), ctx);
             }
-            Call::TxnCommit(call) => shard.txn_commit(token, &call, turn),
-            Call::EndTxn(call) => shard.end_txn(token, call, turn),
-            call => shard.share_call(token, call, turn),
+            Call::TxnCommit(call) => shard.txn_commit(token, &call, ctx),
+            Call::EndTxn(call) => shard.end_txn(token, call, ctx),
+            call => shard.share_call(token, call, ctx),
         });
     }
 
@@ -133,27 +133,27 @@ impl Machine for Shard {
         out: &mut Vec<Effect>,
     ) {
         let write = self.writing.remove(&ticket);
-        self.turn(now, out, |shard, turn| match (write, result) {
-            (None, result) => shard.appended_in_txn(ticket, result, turn),
-            (Some(write), Ok(at)) => shard.written(write, at, turn),
+        self.with_context(now, out, |shard, ctx| match (write, result) {
+            (None, result) => shard.appended_in_txn(ticket, result, ctx),
+            (Some(write), Ok(at)) => shard.written(write, at, ctx),
             (Some(write), Err(error)) => {
                 for record in write.records.iter().chain(write.rest.iter().flat_map(|r| &**r)) {
                     shard.converting.remove(record.group());
                 }
-                shard.settle(write.then, Err(error), turn);
+                shard.settle(write.then, Err(error), ctx);
             }
         });
         if self.txns.has_renamed() {
-            self.turn(now, out, Self::write_renamed);
+            self.with_context(now, out, Self::write_renamed);
         }
     }
 
     fn committed(&mut self, high_watermark: Offset, now: Now, out: &mut Vec<Effect>) {
-        self.turn(now, out, |shard, turn| shard.pass(high_watermark, turn));
+        self.with_context(now, out, |shard, ctx| shard.pass(high_watermark, ctx));
     }
 
     fn commit_lost(&mut self, error: ErrorCode, now: Now, out: &mut Vec<Effect>) {
-        self.turn(now, out, |shard, turn| shard.fail_pending(Mono::NEVER, error, turn));
+        self.with_context(now, out, |shard, ctx| shard.fail_pending(Mono::NEVER, error, ctx));
     }
 
     fn first_uncommitted(&self) -> Option<Offset> {
@@ -170,12 +170,12 @@ impl Machine for Shard {
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.turn(now, out, |shard, turn| {
-            shard.classic_deadlines(turn);
-            shard.consumer_deadlines(turn);
-            shard.fail_pending(now.mono, ErrorCode::RequestTimedOut, turn);
+        self.with_context(now, out, |shard, ctx| {
+            shard.classic_deadlines(ctx);
+            shard.consumer_deadlines(ctx);
+            shard.fail_pending(now.mono, ErrorCode::RequestTimedOut, ctx);
             if shard.sweep_at <= now.mono {
-                shard.sweep(turn);
+                shard.sweep(ctx);
             }
         });
     }
@@ -183,21 +183,21 @@ impl Machine for Shard {
     fn unload(&mut self, now: Now, out: &mut Vec<Effect>) {
         let error = ErrorCode::NotCoordinator;
         let settings = self.settings.clone();
-        let mut turn = Turn { now, settings: &settings, out, appends: Vec::new() };
+        let mut ctx = GroupContext { now, settings: &settings, out, appends: Vec::new() };
         for group in self.groups.values_mut() {
-            group.unload(error, &mut turn);
+            group.unload(error, &mut ctx);
         }
         let written = std::mem::take(&mut self.pending);
-        let asked = std::mem::take(&mut self.writing).into_values().map(|w| w.then);
-        let asked: Vec<_> = asked.chain(self.txns.take_waiting()).collect();
-        let waiting = written.into_iter().flat_map(|p| [p.then, Then::Replies(p.reads)]);
-        for then in waiting.chain(asked) {
-            if let Then::Replies(_) | Then::Initialize(..) = then {
-                self.settle(then, Err(error), &mut turn);
+        let pending = std::mem::take(&mut self.writing).into_values().map(|w| w.then);
+        let pending: Vec<_> = pending.chain(self.txns.take_waiting()).collect();
+        let waiting = written.into_iter().flat_map(|p| [p.then, AfterAppend::Replies(p.reads)]);
+        for then in waiting.chain(pending) {
+            if let AfterAppend::Replies(_) | AfterAppend::Initialize(..) = then {
+                self.settle(then, Err(error), &mut ctx);
             }
         }
         let waiters = self.take_share_waiters();
-        self.settle(Then::Replies(waiters), Err(error), &mut turn);
+        self.settle(AfterAppend::Replies(waiters), Err(error), &mut ctx);
     }
 
     fn size(&self) -> String {

@@ -1,9 +1,9 @@
 //! The records of `__consumer_offsets` (`OffsetCommit{Key,Value}.json`, `GroupMetadata{Key,
 //! Value}.json`): keys of types 0 to 2, values of versions 0 to 4, byte for byte Kafka's. Those of
-//! consumer groups, share groups and streams groups stand in their folders. Synchronous.
+//! consumer groups, share groups and streams groups are in their directories. Synchronous.
 //!
 //! Decoding never allocates more than the bytes at hand, and a key of a type that is not known here
-//! (other kinds of groups) is told apart from a damaged one.
+//! (other kinds of groups) is told apart from a corrupt one.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::{
     consumer::records::ConsumerRecord, share::records::ShareRecord, streams::records::StreamsRecord,
 };
-pub use crate::coordinator::runtime::codec::RecordError;
+pub(crate) use crate::coordinator::runtime::codec::RecordError;
 use crate::{
     base::{PartitionId, Uuid},
     coordinator::runtime::codec::{Reader, Writer},
@@ -168,7 +168,7 @@ impl Record {
 
     /// Bytes of the names in it, about; a group's own record is not cut anyway.
     #[must_use]
-    pub fn len_about(&self) -> usize {
+    pub(crate) fn len_about(&self) -> usize {
         match self {
             Self::Offset { group, topic, value, .. } => {
                 group.len() + topic.len() + value.as_ref().map_or(0, |v| v.metadata.len())
@@ -227,7 +227,7 @@ impl Record {
     ///
     /// # Errors
     /// As there.
-    pub fn decode_among(
+    pub(crate) fn decode_among(
         names: &mut Names,
         key: &[u8],
         value: Option<&[u8]>,
@@ -384,7 +384,7 @@ impl MemberMetadata {
 /// Topics of a consumer's subscription (`ConsumerProtocolSubscription`): its version, then the
 /// fields of version 0, which begin every later one. `None` if the bytes have another shape.
 #[must_use]
-pub fn subscribed_topics(metadata: &[u8]) -> Option<Vec<Arc<str>>> {
+pub(crate) fn subscribed_topics(metadata: &[u8]) -> Option<Vec<Arc<str>>> {
     let mut reader = Reader::new(metadata);
     reader.i16("version").ok().filter(|v| *v >= 0)?;
     let count = reader.length("topics").ok()??;

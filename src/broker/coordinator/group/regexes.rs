@@ -3,7 +3,7 @@
 
 use regex::Regex;
 
-use super::calls::Sight;
+use super::calls::TopicFilter;
 use super::consumer::{
     calls::{Regexes, ResolvedRegexes},
     records::ResolvedRegex,
@@ -28,10 +28,15 @@ fn compile(pattern: &str) -> Result<Regex, String> {
     })
 }
 
-/// The topics of `image` that each of `patterns` stands for, as far as whoever asks sees them. One that
-/// is no expression stands for none.
+/// The topics of `image` that each of `patterns` matches, among those the requester can see. An
+/// invalid expression matches none.
 #[must_use]
-pub fn resolve(image: &Image, patterns: &Regexes, sight: &Sight, now_ms: i64) -> ResolvedRegexes {
+pub fn resolve(
+    image: &Image,
+    patterns: &Regexes,
+    topic_filter: &TopicFilter,
+    now_ms: i64,
+) -> ResolvedRegexes {
     let mut found: Vec<_> = patterns
         .iter()
         .map(|pattern| {
@@ -45,7 +50,9 @@ pub fn resolve(image: &Image, patterns: &Regexes, sight: &Sight, now_ms: i64) ->
         .collect();
     for topic in image.topics().iter() {
         for (regex, _, resolved) in &mut found {
-            if regex.as_ref().is_some_and(|r| r.is_match(&topic.name)) && sight.has(&topic.name) {
+            if regex.as_ref().is_some_and(|r| r.is_match(&topic.name))
+                && topic_filter.has(&topic.name)
+            {
                 resolved.topics.insert(topic.name.clone());
             }
         }

@@ -29,7 +29,7 @@ pub struct Settings {
     pub commit_timeout_ms: i64,
     /// `offset.metadata.max.bytes`; as in Kafka it counts UTF-16 code units.
     pub metadata_max: usize,
-    /// `offsets.load.buffer.size`: bytes asked for in one read while a shard loads.
+    /// `offsets.load.buffer.size`: bytes requested per read while a shard loads.
     pub load_buffer_bytes: usize,
     /// Consumer groups (KIP-848).
     pub consumer: ConsumerSettings,
@@ -37,7 +37,7 @@ pub struct Settings {
     pub share: ShareConfig,
     /// Streams groups (KIP-1071).
     pub streams: StreamsConfig,
-    /// `offsets.topic.num.partitions`, until the topic exists and tells its own count.
+    /// `offsets.topic.num.partitions`, until the topic exists and has its own count.
     pub partitions: i32,
 }
 
@@ -180,7 +180,7 @@ impl Default for ConsumerSettings {
 impl ConsumerSettings {
     /// The assignor of groups whose members want none.
     #[must_use]
-    pub fn default_assignor(&self) -> Assignor {
+    pub(crate) fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }

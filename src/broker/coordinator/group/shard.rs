@@ -1,14 +1,14 @@
-//! One shard: the groups and offsets of one partition of `__consumer_offsets`. How the shell drives it
-//! stands in `machine`. Synchronous.
+//! One shard: the groups and offsets of one partition of `__consumer_offsets`. Its runtime
+//! interface is in `machine`. Synchronous.
 //!
-//! What a call decides is appended, then taken into the state, then told to the caller once the
+//! What a call decides is appended, then taken into the state, then returned to the caller once the
 //! high watermark passes it; until then readers see the offsets as they were. An append that the
-//! log refuses changes nothing. An append whose high watermark does not come in time is answered
+//! log rejects changes nothing. An append whose high watermark does not come in time completes
 //! with an error, but stays: it may still be committed, here or by the next leader.
 //!
 //! A new leader's high watermark is behind at first: what was loaded from above it may have been
-//! acknowledged. Lists and descriptions show it at once; who asks for offsets of a group in it is
-//! answered when it is committed. Kafka answers as if it were not there.
+//! acknowledged. Lists and descriptions show it at once; an offset fetch for a group in it
+//! completes when it is committed. Kafka responds as if it were not there.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -19,12 +19,12 @@ use super::{
     calls::{Effect, ListedGroup, Reply},
     classic::group::ClassicGroup,
     consumer::groups::{self, ConsumerGroups, Groups},
+    context::{AfterAppend, GroupContext},
     offsets::{commits::Offsets, transactions::TxnOffsets},
     records::{Names, Record},
     settings::Settings,
     share::{self, groups::ShareGroups},
     streams::{self, groups::StreamsGroups},
-    turn::{Then, Turn},
 };
 use crate::{
     base::{ErrorCode, Mono, Mutant, Now, Offset, mutant},
@@ -46,7 +46,7 @@ pub struct Shard {
     pub(super) shares: ShareGroups,
     pub(super) streams: StreamsGroups,
     /// The members that may not know their assignment, by group and id, until their next heartbeat.
-    pub(super) untold: BTreeSet<(Arc<str>, Arc<str>)>,
+    pub(super) unsent: BTreeSet<(Arc<str>, Arc<str>)>,
     /// Consumer groups that become classic ones when their records are written, and whether these
     /// then rebalance.
     pub(super) converting: BTreeMap<Arc<str>, (ClassicGroup, bool)>,
@@ -77,13 +77,13 @@ pub(super) struct Write {
     pub(super) records: Arc<[Record]>,
     /// To be appended after it.
     pub(super) rest: VecDeque<Arc<[Record]>>,
-    pub(super) then: Then,
+    pub(super) then: AfterAppend,
 }
 
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) last_offset: Offset,
-    /// The groups that it is about, if it was loaded: clients may have been told of it.
+    /// The groups that it is about, if it was loaded: clients may have seen it.
     pub(super) loaded: BTreeSet<Arc<str>>,
     // What readers see until it is committed: all as it was before it, or, if it was loaded, with it.
     pub(super) before: Offsets,
@@ -92,8 +92,8 @@ pub(super) struct Pending {
     pub(super) streams_before: streams::groups::Groups,
     /// When `then` and `reads` fail.
     pub(super) deadline: Mono,
-    pub(super) then: Then,
-    /// Fetches that have seen it and are answered with it.
+    pub(super) then: AfterAppend,
+    /// Fetches that have seen it and complete with it.
     pub(super) reads: Vec<(Token, Reply)>,
 }
 
@@ -108,7 +108,7 @@ impl Shard {
             consumers: ConsumerGroups::new(),
             shares: ShareGroups::default(),
             streams: StreamsGroups::default(),
-            untold: BTreeSet::new(),
+            unsent: BTreeSet::new(),
             converting: BTreeMap::new(),
             offsets: Offsets::default(),
             txns: TxnOffsets::default(),
@@ -152,12 +152,12 @@ impl Shard {
             None => {}
         }
         self.sweep_at = now.mono.after_ms(self.settings.retention_check_interval_ms);
-        self.turn(now, out, |shard, turn| {
-            shard.classics_loaded(turn);
-            shard.consumers_loaded(turn);
-            shard.shares_loaded(turn);
-            shard.streams_loaded(turn);
-            shard.follow_deleted_topics(turn);
+        self.with_context(now, out, |shard, ctx| {
+            shard.classics_loaded(ctx);
+            shard.consumers_loaded(ctx);
+            shard.shares_loaded(ctx);
+            shard.streams_loaded(ctx);
+            shard.follow_deleted_topics(ctx);
         });
     }
 
@@ -167,27 +167,27 @@ impl Shard {
     ///
     /// That holds after a load: the log may hold an assignment that was never sent, and a
     /// coordinator in between may have lacked that record and confirmed the previous one.
-    pub(super) fn take_untold(&mut self, group: &Arc<str>, member: &Arc<str>) -> bool {
-        self.untold.remove(&(group.clone(), member.clone()))
+    pub(super) fn take_unsent(&mut self, group: &Arc<str>, member: &Arc<str>) -> bool {
+        self.unsent.remove(&(group.clone(), member.clone()))
     }
 
     /// Has the tasks in `failed` sent with the member's next response. Consumers and share consumers
-    /// ask again with a full request after an error, but a streams member has no such request.
-    fn note_untold(&mut self, failed: &Reply) {
+    /// retry with a full request after an error, but a streams member has no such request.
+    fn mark_unsent(&mut self, failed: &Reply) {
         if let Reply::StreamsHeartbeat(reply) = failed
             && reply.tasks.is_some()
         {
             let member = &reply.member_id;
             let groups = self.streams.groups.values().filter(|g| g.members.contains_key(member));
-            self.untold.extend(groups.map(|group| (group.id.clone(), member.clone())));
+            self.unsent.extend(groups.map(|group| (group.id.clone(), member.clone())));
         }
     }
 
     /// Forgets the untold members that have left, and so will send no heartbeat. One that joins
     /// again gets its assignment anyway.
-    pub(super) fn prune_untold(&mut self) {
-        let Self { untold, consumers, shares, streams, .. } = self;
-        untold.retain(|(group, member)| {
+    pub(super) fn prune_unsent(&mut self) {
+        let Self { unsent, consumers, shares, streams, .. } = self;
+        unsent.retain(|(group, member)| {
             consumers.get(group).is_some_and(|g| g.members.contains_key(member))
                 || shares.get(group).is_some_and(|g| g.members.contains_key(member))
                 || streams.get(group).is_some_and(|g| g.members.contains_key(member))
@@ -205,7 +205,7 @@ impl Shard {
     /// Why there is no group of this kind (`classic`, `consumer` and on) by that name, as tools show it
     /// (`GroupMetadataManager.group`, `consumerGroup` and on).
     #[must_use]
-    pub fn no_such_group(&self, id: &str, kind: &str) -> String {
+    pub(crate) fn no_such_group(&self, id: &str, kind: &str) -> String {
         let kinds = [
             ("classic", self.groups.contains_key(id)),
             ("consumer", self.consumers.has(id)),
@@ -223,7 +223,7 @@ impl Shard {
         &mut self,
         token: Token,
         groups: Vec<Arc<str>>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let (mut records, mut codes) = (Vec::new(), Vec::new());
         for id in groups {
@@ -239,22 +239,22 @@ impl Shard {
             };
             codes.push((id, error));
         }
-        finish(records, token, Reply::DeleteGroups(codes), turn);
+        finish(records, token, Reply::DeleteGroups(codes), ctx);
     }
 
     // What is written, and what waits for it.
 
     /// Runs `f` and makes effects of what it wants appended.
-    pub(super) fn turn(
+    pub(super) fn with_context(
         &mut self,
         now: Now,
         out: &mut Vec<Effect>,
-        f: impl FnOnce(&mut Self, &mut Turn<'_>),
+        f: impl FnOnce(&mut Self, &mut GroupContext<'_>),
     ) {
         let settings = self.settings.clone();
-        let mut turn = Turn { now, settings: &settings, out, appends: Vec::new() };
-        f(self, &mut turn);
-        let appends = turn.appends;
+        let mut ctx = GroupContext { now, settings: &settings, out, appends: Vec::new() };
+        f(self, &mut ctx);
+        let appends = ctx.appends;
         for (records, then) in appends {
             let appends = in_appends(records, Record::len_about).into_iter();
             let mut rest: VecDeque<Arc<[Record]>> = appends.map(Into::into).collect();
@@ -275,22 +275,22 @@ impl Shard {
     }
 
     /// The log took a part of a write: the next one follows, or what waits for it.
-    pub(super) fn written(&mut self, mut write: Write, at: Appended, turn: &mut Turn<'_>) {
+    pub(super) fn written(&mut self, mut write: Write, at: Appended, ctx: &mut GroupContext<'_>) {
         let last = write.rest.is_empty();
         let then = match last {
-            true => std::mem::replace(&mut write.then, Then::Nothing),
-            false => Then::Nothing,
+            true => std::mem::replace(&mut write.then, AfterAppend::Nothing),
+            false => AfterAppend::Nothing,
         };
-        self.take_written(at, then, turn, |shard, turn| {
+        self.take_written(at, then, ctx, |shard, ctx| {
             for record in &*write.records {
-                shard.apply(record, turn.now);
+                shard.apply(record, ctx.now);
                 if matches!(record, Record::Group { value: Some(_), .. }) {
-                    shard.converted(record.group(), turn);
+                    shard.converted(record.group(), ctx);
                 }
             }
         });
         if let Some(records) = write.rest.pop_front() {
-            self.write(Write { records, ..write }, turn.out);
+            self.write(Write { records, ..write }, ctx.out);
         }
     }
 
@@ -298,26 +298,26 @@ impl Shard {
     pub(super) fn take_written(
         &mut self,
         at: Appended,
-        then: Then,
-        turn: &mut Turn<'_>,
-        apply: impl FnOnce(&mut Self, &mut Turn<'_>),
+        then: AfterAppend,
+        ctx: &mut GroupContext<'_>,
+        apply: impl FnOnce(&mut Self, &mut GroupContext<'_>),
     ) {
         // What is committed is settled first: with fewer states kept from before, less is copied.
-        self.pass(at.high_watermark, turn);
+        self.pass(at.high_watermark, ctx);
         let committed =
             at.last_offset < at.high_watermark || mutant(Mutant::CoordinatorAnswersEarly);
-        let deadline = turn.now.mono.after_ms(turn.settings.commit_timeout_ms);
+        let deadline = ctx.now.mono.after_ms(ctx.settings.commit_timeout_ms);
         if !committed {
-            self.push_pending(at.last_offset, deadline, Then::Nothing);
+            self.push_pending(at.last_offset, deadline, AfterAppend::Nothing);
         }
-        apply(self, turn);
+        apply(self, ctx);
         match self.pending.back_mut() {
             Some(above) if !committed => above.then = then,
-            _ => self.settle(then, Ok(()), turn),
+            _ => self.settle(then, Ok(()), ctx),
         }
     }
 
-    pub(super) fn push_pending(&mut self, last_offset: Offset, deadline: Mono, then: Then) {
+    pub(super) fn push_pending(&mut self, last_offset: Offset, deadline: Mono, then: AfterAppend) {
         self.pending.push_back(Pending {
             last_offset,
             loaded: BTreeSet::new(),
@@ -332,75 +332,84 @@ impl Shard {
     }
 
     /// Settles what the high watermark has passed.
-    pub(super) fn pass(&mut self, high_watermark: Offset, turn: &mut Turn<'_>) {
+    pub(super) fn pass(&mut self, high_watermark: Offset, ctx: &mut GroupContext<'_>) {
         while self.pending.front().is_some_and(|p| p.last_offset < high_watermark) {
             let Some(done) = self.pending.pop_front() else { return };
-            self.settle(done.then, Ok(()), turn);
-            self.settle(Then::Replies(done.reads), Ok(()), turn);
+            self.settle(done.then, Ok(()), ctx);
+            self.settle(AfterAppend::Replies(done.reads), Ok(()), ctx);
         }
     }
 
     /// Fails what waits for the high watermark with a deadline up to `until`.
-    pub(super) fn fail_pending(&mut self, until: Mono, error: ErrorCode, turn: &mut Turn<'_>) {
+    pub(super) fn fail_pending(
+        &mut self,
+        until: Mono,
+        error: ErrorCode,
+        ctx: &mut GroupContext<'_>,
+    ) {
         let mut failed = Vec::new();
         for p in self.pending.iter_mut().filter(|p| p.deadline <= until) {
             p.deadline = Mono::NEVER;
-            failed.push(std::mem::replace(&mut p.then, Then::Nothing));
-            failed.push(Then::Replies(std::mem::take(&mut p.reads)));
+            failed.push(std::mem::replace(&mut p.then, AfterAppend::Nothing));
+            failed.push(AfterAppend::Replies(std::mem::take(&mut p.reads)));
         }
         for then in failed {
-            self.settle(then, Err(error), turn);
+            self.settle(then, Err(error), ctx);
         }
     }
 
     /// What was waited for has happened, or cannot.
     pub(super) fn settle(
         &mut self,
-        then: Then,
+        then: AfterAppend,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let result = result.map_err(append_error);
         let name = match then {
-            Then::Nothing => return,
-            Then::Replies(replies) => {
+            AfterAppend::Nothing => return,
+            AfterAppend::Replies(replies) => {
                 for (token, reply) in replies {
                     let reply = match result {
                         Ok(()) => reply,
                         Err(error) => {
-                            self.note_untold(&reply);
+                            self.mark_unsent(&reply);
                             reply.failed(error)
                         }
                     };
-                    turn.reply(token, reply);
+                    ctx.reply(token, reply);
                 }
                 return;
             }
-            Then::Initialize(id, reply) => {
-                return self.initialization_recorded(id, reply, result, turn);
+            AfterAppend::Initialize(id, reply) => {
+                return self.initialization_recorded(id, reply, result, ctx);
             }
-            Then::Created { ref group, .. } | Then::Assigned { ref group, .. } => group.clone(),
-            Then::Replaced(ref replaced) => replaced.group.clone(),
+            AfterAppend::Created { ref group, .. } | AfterAppend::Assigned { ref group, .. } => {
+                group.clone()
+            }
+            AfterAppend::Replaced(ref replaced) => replaced.group.clone(),
         };
         let Some(group) = self.groups.get_mut(&name) else { return };
         match (then, result) {
-            (Then::Created { token, .. }, Err(error)) => group.not_created(token, error, turn),
-            (Then::Assigned { generation, assignments, .. }, Ok(())) => {
-                group.assigned(generation, &assignments, turn);
+            (AfterAppend::Created { token, .. }, Err(error)) => {
+                group.not_created(token, error, ctx)
             }
-            (Then::Assigned { generation, .. }, Err(error)) => {
-                group.not_assigned(generation, error, turn);
+            (AfterAppend::Assigned { generation, assignments, .. }, Ok(())) => {
+                group.assigned(generation, &assignments, ctx);
             }
-            (Then::Replaced(replaced), Ok(())) => group.static_stored(&replaced, turn),
-            (Then::Replaced(replaced), Err(error)) => {
-                group.static_not_stored(&replaced, error, turn);
+            (AfterAppend::Assigned { generation, .. }, Err(error)) => {
+                group.not_assigned(generation, error, ctx);
+            }
+            (AfterAppend::Replaced(replaced), Ok(())) => group.static_stored(&replaced, ctx),
+            (AfterAppend::Replaced(replaced), Err(error)) => {
+                group.static_not_stored(&replaced, error, ctx);
             }
             _ => {}
         }
         self.arm(&name);
     }
 
-    /// Takes a record that was written. A classic group is not built anew from its record, which is
+    /// Takes a record that was written. A classic group is not rebuilt from its record, which is
     /// a copy of what is in memory.
     fn apply(&mut self, record: &Record, now: Now) {
         if matches!(record, Record::Consumer(_) | Record::Streams(_)) {
@@ -428,46 +437,51 @@ impl Shard {
         }
     }
 
-    /// Appends `records` and answers when they are committed; without any, answers when all that
+    /// Appends `records` and replies when they are committed; without any, replies when all that
     /// was written before is.
     pub(super) fn conclude(
         &mut self,
         records: Vec<Record>,
         token: Token,
         reply: Reply,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         if records.is_empty() {
-            self.reply_after_writes(token, reply, turn);
+            self.reply_after_writes(token, reply, ctx);
         } else {
-            turn.append(records, Then::Replies(vec![(token, reply)]));
+            ctx.append(records, AfterAppend::Replies(vec![(token, reply)]));
         }
     }
 
-    /// Answers when all that was written before is committed: the reply may tell of it.
-    pub(super) fn reply_after_writes(&mut self, token: Token, reply: Reply, turn: &mut Turn<'_>) {
+    /// Replies when all that was written before is committed: the reply may expose it.
+    pub(super) fn reply_after_writes(
+        &mut self,
+        token: Token,
+        reply: Reply,
+        ctx: &mut GroupContext<'_>,
+    ) {
         match self.pending.back_mut() {
-            None => turn.reply(token, reply),
-            Some(last) => last.reply_after(token, reply, turn),
+            None => ctx.reply(token, reply),
+            Some(last) => last.reply_after(token, reply, ctx),
         }
     }
 }
 
 impl Pending {
-    /// Answers when it is committed.
-    pub(super) fn reply_after(&mut self, token: Token, reply: Reply, turn: &Turn<'_>) {
+    /// Replies when it is committed.
+    pub(super) fn reply_after(&mut self, token: Token, reply: Reply, ctx: &GroupContext<'_>) {
         if self.deadline == Mono::NEVER {
-            self.deadline = turn.now.mono.after_ms(turn.settings.commit_timeout_ms);
+            self.deadline = ctx.now.mono.after_ms(ctx.settings.commit_timeout_ms);
         }
         self.reads.push((token, reply));
     }
 }
 
-/// Appends `records` and answers when that is committed; with none, answers at once.
-pub(super) fn finish(records: Vec<Record>, token: Token, reply: Reply, turn: &mut Turn<'_>) {
+/// Appends `records` and replies when that is committed; with none, replies at once.
+pub(super) fn finish(records: Vec<Record>, token: Token, reply: Reply, ctx: &mut GroupContext<'_>) {
     match records.is_empty() {
-        true => turn.reply(token, reply),
-        false => turn.append(records, Then::Replies(vec![(token, reply)])),
+        true => ctx.reply(token, reply),
+        false => ctx.append(records, AfterAppend::Replies(vec![(token, reply)])),
     }
 }
 
@@ -496,12 +510,12 @@ mod tests {
         shard.streams.groups.insert("streams".into(), Arc::new(group));
 
         for group in ["consumer", "share", "streams", "deleted"] {
-            shard.untold.insert((group.into(), stays.clone()));
-            shard.untold.insert((group.into(), "left".into()));
+            shard.unsent.insert((group.into(), stays.clone()));
+            shard.unsent.insert((group.into(), "left".into()));
         }
-        shard.turn(Now::default(), &mut Vec::new(), Shard::sweep);
+        shard.with_context(Now::default(), &mut Vec::new(), Shard::sweep);
 
-        let kept: Vec<_> = shard.untold.iter().map(|(g, member)| format!("{g}/{member}")).collect();
+        let kept: Vec<_> = shard.unsent.iter().map(|(g, member)| format!("{g}/{member}")).collect();
         assert_eq!(kept, ["consumer/stays", "share/stays", "streams/stays"]);
     }
 }

@@ -1,11 +1,11 @@
 //! What calls and appends of all shards have in common: their names, how much fits one append, and
-//! what a client is told when one fails. Synchronous.
+//! a client's error when one fails. Synchronous.
 
 use crate::base::ErrorCode;
 
 /// Names one caller that waits for one reply.
 pub type Token = u64;
-/// Names one append between a shard and its shell.
+/// Names one append between a shard and its runtime.
 pub type Ticket = u64;
 
 /// Bytes of records that one append may hold, about; a larger decision becomes several appends.
@@ -30,7 +30,7 @@ pub(crate) fn in_appends<R>(records: Vec<R>, size: impl Fn(&R) -> usize) -> Vec<
     appends
 }
 
-/// What a client is told when an append fails (`appendGroupMetadataErrorToResponseError`).
+/// A client's error when an append fails (`appendGroupMetadataErrorToResponseError`).
 pub(crate) const fn append_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition
@@ -47,11 +47,11 @@ pub(crate) const fn append_error(error: ErrorCode) -> ErrorCode {
     }
 }
 
-/// The reply of kind `$kind` in `$asked`, or what `$failed` makes of the error in its place. A shard
-/// answers each call with its own kind of reply: anything else is a bug.
+/// The reply of kind `$kind` in `$result`, or what `$failed` makes of the error in its place. A shard
+/// replies to each call with its own kind of reply: anything else is a bug.
 macro_rules! expect_reply {
-    ($asked:expr, $kind:path, $failed:expr) => {
-        match $asked {
+    ($result:expr, $kind:path, $failed:expr) => {
+        match $result {
             Ok($kind(reply)) => reply,
             Ok(other) => unreachable!("a call was answered with {other:?}"),
             Err(error) => $failed(error),

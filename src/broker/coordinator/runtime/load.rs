@@ -14,8 +14,8 @@ use crate::{
     },
 };
 
-/// Bytes that one batch may inflate to: the most that any log accepts.
-const INFLATED_BYTES_MAX: usize = 1 << 30;
+/// Bytes that one batch may decompress to: the most that any log accepts.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// Why a log cannot be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -156,7 +156,7 @@ impl<M: Machine> Load<M> {
     ) -> Result<(), record::RecordError> {
         self.shard.replay_timestamp(header.max_timestamp);
         let section =
-            record::records::section(header, batch, INFLATED_BYTES_MAX, &mut self.scratch)?;
+            record::records::section(header, batch, DECOMPRESSED_BYTES_MAX, &mut self.scratch)?;
         for record in Records::new(&section, header.records_count) {
             let record = record?;
             let offset = header.base_offset.saturating_add(i64::from(record.offset_delta));

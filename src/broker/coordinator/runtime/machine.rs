@@ -1,4 +1,4 @@
-//! What a shard is to its shell: a machine that takes calls and deadlines and gives effects.
+//! What a shard is to its runtime: a state machine from calls and deadlines to effects.
 //! Synchronous.
 
 use std::fmt;
@@ -17,9 +17,9 @@ use crate::{
 
 /// A shard: keeps what one partition of an internal topic says.
 pub trait Machine: Sized + Send + fmt::Debug + 'static {
-    /// What it is asked.
+    /// Its call type.
     type Call: Send;
-    /// What it answers.
+    /// Its reply type.
     type Reply: Send + fmt::Debug;
     /// What it wants done.
     type Effect: Send;
@@ -27,7 +27,7 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
     type At: Copy;
 
     /// Whether it may take calls before all that was loaded is committed. It then minds what came
-    /// after [`Machine::replay_uncommitted`]: clients may have been told of it, and it may yet be lost.
+    /// after [`Machine::replay_uncommitted`]: clients may have seen it, and it may yet be lost.
     /// Other shards act on what they have read, so that they are loaded up to a committed end.
     const MINDS_UNCOMMITTED: bool = false;
 
@@ -70,7 +70,7 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
     fn replay_end_txn(&mut self, _producer_id: i64, _commit: bool) {}
 
     /// What is replayed from here on, up to `end` (exclusive), lies above the high watermark. May be
-    /// told again.
+    /// called again.
     fn replay_uncommitted(&mut self, _end: Offset) {}
 
     // Calls and appends.
@@ -78,10 +78,10 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
     /// Takes a call; its reply names `token`.
     fn handle(&mut self, token: Token, call: Self::Call, at: Self::At, out: &mut Vec<Self::Effect>);
 
-    /// Sorts an effect for the shell.
+    /// Sorts an effect for the runtime.
     fn job(&self, effect: Self::Effect, at: Self::At) -> Job<Self>;
 
-    /// What came of an append; told before anything else.
+    /// An append's result; delivered before anything else.
     fn appended(
         &mut self,
         ticket: Ticket,
@@ -115,13 +115,13 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
     fn size(&self) -> String;
 }
 
-/// An effect, sorted for the shell.
+/// An effect, sorted for the runtime.
 #[derive(Debug)]
 pub enum Job<M: Machine> {
-    /// Answer the caller. A token that has been answered before is passed over.
+    /// Reply to the caller. A token that has been replied to before is ignored.
     Reply(Token, M::Reply),
-    /// Append this batch, and tell the shard by [`Machine::appended`]. The error is that the batch
-    /// cannot be made.
+    /// Append this batch, and notify the shard by [`Machine::appended`]. The error is that the
+    /// batch cannot be made.
     Append(Ticket, Result<Bytes, ErrorCode>, Origin),
     /// Something that only the shard's host knows.
     Own(M::Effect),

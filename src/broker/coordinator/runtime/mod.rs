@@ -2,7 +2,7 @@
 //! log and fed with calls, deadlines and what became of its appends.
 //!
 //! - `machine` is what a shard must be able to do; `load` replays a log into one.
-//! - `shell_driver` is the part that waits: one [`shell_driver::Shell`] a topic.
+//! - `shards_driver` is the part that waits: one [`shards_driver::CoordinatorRuntime`] a topic.
 //! - `table` holds the shards behind their locks; `ports` is the log, as the broker gives it.
 //! - `calls` and `codec` are what callers and records of all topics have in common.
 //!
@@ -18,5 +18,5 @@ pub(crate) mod codec;
 pub mod load;
 pub mod machine;
 pub mod ports;
-pub mod shell_driver;
+pub mod shards_driver;
 pub mod table;

@@ -1,4 +1,4 @@
-//! What shards ask of the rest of the broker: their log. The broker implements it over its replicas.
+//! What shards need of the rest of the broker: their log. Implemented over its replicas.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ pub struct Bounds {
 /// that the caller was elected with, and fails with `NotLeaderOrFollower` once that is over.
 pub trait ShardLog: Send + Sync + fmt::Debug {
     /// Appends one batch as the leader of `partition`, with acks=all and its check of
-    /// `min.insync.replicas`; `origin` tells whether it is of a transaction. Called with a shard
+    /// `min.insync.replicas`; `origin` says whether it is transactional. Called with a shard
     /// locked: it must not wait for replication.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! The shards this broker leads, by partition, behind the only locks of the room: the table (read),
+//! The shards this broker leads, by partition, behind the module's only locks: the table (read),
 //! then one slot; never two slots; never across an await. Synchronous.
 
 use std::{
@@ -65,7 +65,7 @@ impl<W, S> Slot<W, S> {
         token
     }
 
-    /// Who waits for `token`; nobody if it has been answered.
+    /// Who waits for `token`; nobody if it got its reply.
     pub fn unpark(&mut self, token: Token) -> Option<W> {
         self.waiters.remove(&token)
     }
@@ -129,7 +129,7 @@ impl<W, S> SharedSlot<W, S> {
 
     /// Whether [`Table::evict`] removed it.
     #[must_use]
-    pub fn is_evicted(&self) -> bool {
+    pub(crate) fn is_evicted(&self) -> bool {
         self.0.gone.get().is_some()
     }
 }

@@ -14,22 +14,22 @@ use crate::{
 /// A request to one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareCall {
-    /// What is asked of one share partition.
+    /// A call on one share partition.
     Key {
         /// Which.
         key: ShareKey,
         /// Whether the metadata has that partition of that topic.
         exists: bool,
-        /// What is asked.
-        ask: ShareAsk,
+        /// The operation.
+        op: ShareOp,
     },
     /// These topics are gone.
     TopicsDeleted(BTreeSet<Uuid>),
 }
 
-/// What can be asked of a share partition.
+/// An operation on a share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ShareAsk {
+pub enum ShareOp {
     /// InitializeShareGroupState.
     Initialize {
         /// The state epoch; lower ones are fenced from then on.
@@ -39,7 +39,7 @@ pub enum ShareAsk {
     },
     /// ReadShareGroupState.
     Read {
-        /// The epoch of the leader that asks; -1 if it is none.
+        /// The epoch of the requesting leader; -1 if it is none.
         leader_epoch: i32,
     },
     /// WriteShareGroupState.
@@ -48,19 +48,19 @@ pub enum ShareAsk {
     Delete,
     /// ReadShareGroupStateSummary.
     Summary {
-        /// Of the leader that asks; it changes nothing.
+        /// Of the requesting leader; it changes nothing.
         leader_epoch: i32,
     },
 }
 
-/// The answer to a call.
+/// The reply to a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareReply {
     /// To all but the two below.
     Done(Result<(), ErrorCode>),
-    /// To [`ShareAsk::Read`].
+    /// To [`ShareOp::Read`].
     State(Result<ShareState, ErrorCode>),
-    /// To [`ShareAsk::Summary`].
+    /// To [`ShareOp::Summary`].
     Summary(Result<ShareSummary, ErrorCode>),
 }
 
@@ -86,7 +86,7 @@ impl ShareReply {
         }
     }
 
-    /// As the answer to what changes state.
+    /// As the reply to what changes state.
     pub(crate) fn done(self) -> Result<(), ErrorCode> {
         match self {
             Self::Done(done) => done,
@@ -94,7 +94,7 @@ impl ShareReply {
         }
     }
 
-    /// As the answer to [`ShareAsk::Read`].
+    /// As the reply to [`ShareOp::Read`].
     pub(crate) fn state(self) -> Result<ShareState, ErrorCode> {
         match self {
             Self::State(state) => state,
@@ -102,7 +102,7 @@ impl ShareReply {
         }
     }
 
-    /// As the answer to [`ShareAsk::Summary`].
+    /// As the reply to [`ShareOp::Summary`].
     pub(crate) fn summary(self) -> Result<ShareSummary, ErrorCode> {
         match self {
             Self::Summary(summary) => summary,
@@ -111,8 +111,8 @@ impl ShareReply {
     }
 }
 
-impl ShareAsk {
-    /// The reply that refuses this.
+impl ShareOp {
+    /// The reply that rejects this.
     #[must_use]
     pub const fn refused(&self, error: ErrorCode) -> ShareReply {
         match self {
@@ -128,12 +128,12 @@ impl ShareAsk {
 pub enum ShareEffect {
     /// Append these records as one batch, and say what came of it at once.
     Append {
-        /// To be named in the answer.
+        /// To be named in the reply.
         ticket: Ticket,
         /// At least one.
         records: Vec<ShareRecord>,
     },
-    /// Answer the caller.
+    /// Reply to the caller.
     Reply {
         /// Who.
         token: Token,

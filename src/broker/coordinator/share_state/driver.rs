@@ -1,11 +1,11 @@
-//! The share coordinator: what shards of share state need of the shell. May wait.
+//! The share coordinator: what shards of share state need of the runtime. May wait.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use arc_swap::ArcSwap;
 
 use super::{
-    calls::{ShareAsk, ShareCall, ShareEffect, ShareReply},
+    calls::{ShareCall, ShareEffect, ShareOp, ShareReply},
     persister::{ShareKey, ShareState, ShareSummary, ShareWrite},
     ports::PrunedLog,
     settings::ShareSettings,
@@ -15,15 +15,15 @@ use crate::{
     base::{ErrorCode, Now, Offset, PartitionId, Uuid, ports::Clock},
     coordinator::runtime::{
         ports::ShardLog,
-        shell_driver::{Host, Shared, Shell},
+        shards_driver::{CoordinatorRuntime, Host, Shared},
     },
     metadata::Image,
 };
 
 /// The share partitions whose state this broker keeps. A cheap handle; clones share everything.
-pub type ShareStates = Shell<ShareHost>;
+pub type ShareStates = CoordinatorRuntime<ShareHost>;
 
-/// What share state needs beside the shell.
+/// What share state needs beside the runtime.
 #[derive(Debug)]
 pub struct ShareHost {
     settings: Arc<ShareSettings>,
@@ -66,15 +66,15 @@ impl Host for ShareHost {
     }
 
     fn carry_out(
-        shell: &Shell<Self>,
+        coordinator: &CoordinatorRuntime<Self>,
         _shared: &Shared<Self>,
         (partition, epoch): (PartitionId, i32),
         effect: ShareEffect,
     ) {
         let ShareEffect::Prune(offset) = effect else { return };
-        let log = Arc::clone(&shell.host().log);
+        let log = Arc::clone(&coordinator.host().log);
         // Files may have to be removed.
-        shell.spawn_blocking(move || prune(&*log, partition, epoch, offset));
+        coordinator.spawn_blocking(move || prune(&*log, partition, epoch, offset));
     }
 }
 
@@ -124,12 +124,12 @@ impl ShareStates {
         self.look(ShareShard::start_offsets).into_iter().flatten().collect()
     }
 
-    /// What is asked of one share partition; answered once committed, as all that follow.
-    pub(super) async fn ask_about(&self, key: ShareKey, ask: ShareAsk) -> ShareReply {
+    /// An operation on one share partition; returns once committed, as all that follow.
+    pub(super) async fn submit_op(&self, key: ShareKey, op: ShareOp) -> ShareReply {
         let (partition, exists) =
             (self.partition_of(&key.to_string()), self.host().has_partition(&key));
-        let refused = ask.refused(ErrorCode::NotCoordinator);
-        let reply = self.ask(partition, ShareCall::Key { key, exists, ask }).await;
+        let refused = op.refused(ErrorCode::NotCoordinator);
+        let reply = self.call(partition, ShareCall::Key { key, exists, op }).await;
         reply.unwrap_or_else(|error| refused.failed(error))
     }
 
@@ -144,7 +144,7 @@ impl ShareStates {
         state_epoch: i32,
         start_offset: Offset,
     ) -> Result<(), ErrorCode> {
-        self.ask_about(key, ShareAsk::Initialize { state_epoch, start_offset }).await.done()
+        self.submit_op(key, ShareOp::Initialize { state_epoch, start_offset }).await.done()
     }
 
     /// ReadShareGroupState for one share partition.
@@ -152,7 +152,7 @@ impl ShareStates {
     /// # Errors
     /// As [`ShareStates::initialize`]; `FencedLeaderEpoch`.
     pub async fn read(&self, key: ShareKey, leader_epoch: i32) -> Result<ShareState, ErrorCode> {
-        self.ask_about(key, ShareAsk::Read { leader_epoch }).await.state()
+        self.submit_op(key, ShareOp::Read { leader_epoch }).await.state()
     }
 
     /// WriteShareGroupState for one share partition.
@@ -160,7 +160,7 @@ impl ShareStates {
     /// # Errors
     /// As [`ShareStates::read`].
     pub async fn write(&self, key: ShareKey, write: ShareWrite) -> Result<(), ErrorCode> {
-        self.ask_about(key, ShareAsk::Write(write)).await.done()
+        self.submit_op(key, ShareOp::Write(write)).await.done()
     }
 
     /// DeleteShareGroupState for one share partition; well, too, if nothing is kept of it.
@@ -168,7 +168,7 @@ impl ShareStates {
     /// # Errors
     /// As [`ShareStates::initialize`], but for the epoch.
     pub async fn delete(&self, key: ShareKey) -> Result<(), ErrorCode> {
-        self.ask_about(key, ShareAsk::Delete).await.done()
+        self.submit_op(key, ShareOp::Delete).await.done()
     }
 
     /// ReadShareGroupStateSummary for one share partition; epochs of 0 and offsets of -1 if nothing
@@ -181,6 +181,6 @@ impl ShareStates {
         key: ShareKey,
         leader_epoch: i32,
     ) -> Result<ShareSummary, ErrorCode> {
-        self.ask_about(key, ShareAsk::Summary { leader_epoch }).await.summary()
+        self.submit_op(key, ShareOp::Summary { leader_epoch }).await.summary()
     }
 }

@@ -70,7 +70,7 @@ impl ShareKey {
 impl StateBatch {
     /// Whether the offsets are in order.
     #[must_use]
-    pub const fn is_sound(&self) -> bool {
+    pub(crate) const fn is_sound(&self) -> bool {
         0 <= self.first && self.first <= self.last
     }
 }
@@ -78,7 +78,7 @@ impl StateBatch {
 /// What is kept of a share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareState {
-    /// Raised each time the state is set anew (initialization, altered offsets).
+    /// Raised each time the state is reset (initialization, altered offsets).
     pub state_epoch: i32,
     /// The share-partition start offset; -1 while none is known and `share.auto.offset.reset` decides.
     pub start_offset: Offset,
@@ -102,9 +102,9 @@ pub struct ShareSummary {
 /// What a leader of a share partition adds to its state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareWrite {
-    /// The state epoch that the leader has read; a stale one is refused.
+    /// The state epoch that the leader has read; a stale one is rejected.
     pub state_epoch: i32,
-    /// The leader epoch of the partition; a stale one is refused.
+    /// The leader epoch of the partition; a stale one is rejected.
     pub leader_epoch: i32,
     /// The new start offset, or -1 to leave it.
     pub start_offset: Offset,
@@ -121,7 +121,7 @@ pub struct ShareWrite {
 /// coordinator could be reached in time; `FencedStateEpoch`, `FencedLeaderEpoch`,
 /// `UnknownTopicOrPartition`, `GroupIdNotFound`, `InvalidRequest` as the coordinator says.
 pub trait SharePersister: Send + Sync + fmt::Debug {
-    /// Sets the state anew: `start_offset` (-1: not known) and no batches.
+    /// Resets the state: `start_offset` (-1: not known) and no batches.
     fn initialize(
         &self,
         key: ShareKey,
@@ -137,7 +137,7 @@ pub trait SharePersister: Send + Sync + fmt::Debug {
         leader_epoch: i32,
     ) -> BoxFuture<'static, Result<ShareState, ErrorCode>>;
 
-    /// Adds to the state; durable when it answers.
+    /// Adds to the state; durable when it returns.
     fn write(&self, key: ShareKey, write: ShareWrite) -> BoxFuture<'static, Result<(), ErrorCode>>;
 
     /// Forgets the state.

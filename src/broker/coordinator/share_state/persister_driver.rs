@@ -1,5 +1,5 @@
 //! The way to share state (`DefaultStatePersister.java`, `PersisterStateManager.java`): finds the
-//! coordinator of each share partition in the metadata, asks this broker's own directly and others
+//! coordinator of each share partition in the metadata, calls this broker's own directly and others
 //! by their listener between brokers, and tries again what fails for a passing reason. One lane a
 //! broker and API, with a bounded queue; all that waits for it goes out together: one request a
 //! group, as the protocol has it. May wait.
@@ -18,11 +18,11 @@ use tokio::{
 };
 
 use super::{
-    calls::{ShareAsk, ShareReply},
+    calls::{ShareOp, ShareReply},
     driver::ShareStates,
     persister::{ShareKey, SharePersister, ShareState, ShareSummary, ShareWrite},
     ports::{ShareBroker, ShareCoordinator},
-    requests::{self, Asks, Kind, Replies},
+    requests::{self, Kind, Replies, ShareOps},
 };
 use crate::{
     base::{Backoff, ErrorCode, NodeId, Offset},
@@ -35,17 +35,17 @@ use crate::{
 };
 
 const CLIENT_ID: &str = "share-persister";
-/// Asks that may wait for one lane; further ones wait for room.
-const LANE_ASKS_MAX: usize = 1000;
-/// Asks that go out together.
-const ROUND_ASKS_MAX: usize = 1000;
+/// Operations that may wait for one lane; further ones wait for space.
+const LANE_OPS_MAX: usize = 1000;
+/// Operations sent together.
+const ROUND_OPS_MAX: usize = 1000;
 /// Requests under way on one connection: neither side may wait for the other to read.
 const IN_FLIGHT_MAX: usize = 5;
 /// The pause after the first failure; each further one is twice as long, up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// How long an ask is tried: as long as Kafka's five attempts with pauses of 1, 2, 4 and 8 seconds.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long an operation is tried: like Kafka's five attempts with pauses of 1, 2, 4 and 8 seconds.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The way to share state. A cheap handle; clones share everything.
 #[derive(Debug, Clone)]
@@ -60,20 +60,20 @@ struct Inner {
     broker: Arc<dyn ShareBroker>,
     peers: PeerConfig,
     runtime: Handle,
-    lanes: Mutex<BTreeMap<(NodeId, Kind), mpsc::Sender<Asked>>>,
-    /// Held while the topic is created, so that it is asked for once.
+    lanes: Mutex<BTreeMap<(NodeId, Kind), mpsc::Sender<PendingOp>>>,
+    /// Held while the topic is created, so that it is requested once.
     creating: tokio::sync::Mutex<()>,
     /// With the broker's own share coordinator ends this, too.
     stopped: watch::Receiver<bool>,
 }
 
-/// One ask on its way.
+/// One operation in flight.
 #[derive(Debug)]
-struct Asked {
+struct PendingOp {
     to: (Arc<str>, u16),
     key: ShareKey,
-    ask: ShareAsk,
-    answer: oneshot::Sender<ShareReply>,
+    op: ShareOp,
+    reply_tx: oneshot::Sender<ShareReply>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -87,8 +87,8 @@ enum Failure {
 }
 
 impl Persister {
-    /// Asks `states` where this broker is the coordinator, and others on the terms of `peers`. Once
-    /// `states` are stopped, all is answered with `CoordinatorNotAvailable`.
+    /// Calls `states` where this broker is the coordinator, and others as configured in `peers`.
+    /// Once `states` are stopped, everything fails with `CoordinatorNotAvailable`.
     ///
     /// # Panics
     /// Outside a tokio runtime.
@@ -106,13 +106,13 @@ impl Persister {
         Self { inner: Arc::new(inner) }
     }
 
-    fn ask(&self, key: ShareKey, ask: ShareAsk) -> BoxFuture<'static, ShareReply> {
+    fn submit(&self, key: ShareKey, op: ShareOp) -> BoxFuture<'static, ShareReply> {
         let inner = Arc::clone(&self.inner);
         async move {
             let mut stopped = inner.stopped.clone();
-            let refused = ask.refused(ErrorCode::CoordinatorNotAvailable);
+            let refused = op.refused(ErrorCode::CoordinatorNotAvailable);
             tokio::select! {
-                reply = inner.ask(key, ask) => reply,
+                reply = inner.submit(key, op) => reply,
                 _ = stopped.wait_for(|stopped| *stopped) => refused,
             }
         }
@@ -120,7 +120,7 @@ impl Persister {
     }
 }
 
-/// Errors that pass by themselves, or by asking another broker.
+/// Errors that pass by themselves, or by trying another broker.
 const fn is_passing(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -134,11 +134,11 @@ const fn is_passing(error: ErrorCode) -> bool {
 }
 
 impl Inner {
-    async fn ask(self: &Arc<Self>, key: ShareKey, ask: ShareAsk) -> ShareReply {
-        let deadline = Instant::now() + PATIENCE;
+    async fn submit(self: &Arc<Self>, key: ShareKey, op: ShareOp) -> ShareReply {
+        let deadline = Instant::now() + TIMEOUT;
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
-            let reply = self.try_once(&key, &ask).await;
+            let reply = self.try_once(&key, &op).await;
             let error = match reply.error() {
                 Some(error) if is_passing(error) => error,
                 _ => return reply,
@@ -162,7 +162,7 @@ impl Inner {
         }
     }
 
-    async fn try_once(self: &Arc<Self>, key: &ShareKey, ask: &ShareAsk) -> ShareReply {
+    async fn try_once(self: &Arc<Self>, key: &ShareKey, op: &ShareOp) -> ShareReply {
         let mut found = self.coordinator(key);
         if found == ShareCoordinator::NoTopic {
             let _creating = self.creating.lock().await;
@@ -172,19 +172,19 @@ impl Inner {
             found = self.coordinator(key);
         }
         match found {
-            ShareCoordinator::Here => self.states.ask_about(key.clone(), ask.clone()).await,
+            ShareCoordinator::Here => self.states.submit_op(key.clone(), op.clone()).await,
             ShareCoordinator::At { node, host, port } => {
-                let (answer, reply) = oneshot::channel();
-                let (key, refused) = (key.clone(), ask.refused(ErrorCode::NetworkException));
-                let asked = Asked { to: (host, port), key, ask: ask.clone(), answer };
-                let lane = self.lane(node, ask.kind());
-                if lane.send(asked).await.is_err() {
+                let (reply_tx, reply) = oneshot::channel();
+                let (key, refused) = (key.clone(), op.refused(ErrorCode::NetworkException));
+                let pending = PendingOp { to: (host, port), key, op: op.clone(), reply_tx };
+                let lane = self.lane(node, op.kind());
+                if lane.send(pending).await.is_err() {
                     return refused;
                 }
                 reply.await.unwrap_or(refused)
             }
             ShareCoordinator::Unknown | ShareCoordinator::NoTopic => {
-                ask.refused(ErrorCode::CoordinatorNotAvailable)
+                op.refused(ErrorCode::CoordinatorNotAvailable)
             }
         }
     }
@@ -193,100 +193,100 @@ impl Inner {
         self.broker.coordinator(&|count| key.state_partition(count))
     }
 
-    fn lane(self: &Arc<Self>, node: NodeId, kind: Kind) -> mpsc::Sender<Asked> {
+    fn lane(self: &Arc<Self>, node: NodeId, kind: Kind) -> mpsc::Sender<PendingOp> {
         let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
         let lane = lanes.entry((node, kind)).or_insert_with(|| {
-            let (lane, asks) = mpsc::channel(LANE_ASKS_MAX);
-            self.runtime.spawn(Arc::clone(self).run(node, kind, asks));
+            let (lane, ops) = mpsc::channel(LANE_OPS_MAX);
+            self.runtime.spawn(Arc::clone(self).run(node, kind, ops));
             lane
         });
         lane.clone()
     }
 
     /// One lane: sends what has come in, as much at a time as has come in.
-    async fn run(self: Arc<Self>, node: NodeId, kind: Kind, mut asks: mpsc::Receiver<Asked>) {
+    async fn run(self: Arc<Self>, node: NodeId, kind: Kind, mut ops: mpsc::Receiver<PendingOp>) {
         let mut stopped = self.stopped.clone();
         let mut peer: Option<PeerClient> = None;
-        let mut waiting: VecDeque<Asked> = VecDeque::new();
+        let mut waiting: VecDeque<PendingOp> = VecDeque::new();
         loop {
             if waiting.is_empty() {
                 let first = tokio::select! {
-                    first = asks.recv() => first,
+                    first = ops.recv() => first,
                     _ = stopped.wait_for(|stopped| *stopped) => None,
                 };
                 let Some(first) = first else { return };
                 waiting.push_back(first);
             }
-            while waiting.len() < ROUND_ASKS_MAX
-                && let Ok(more) = asks.try_recv()
+            while waiting.len() < ROUND_OPS_MAX
+                && let Ok(more) = ops.try_recv()
             {
                 waiting.push_back(more);
             }
             let round = next_round(&mut waiting);
-            let Some(to) = round.last().map(|asked| asked.to.clone()) else { continue };
-            let answers = tokio::select! {
-                answers = self.converse(&mut peer, &to, kind, &round) => answers,
+            let Some(to) = round.last().map(|pending| pending.to.clone()) else { continue };
+            let responses = tokio::select! {
+                responses = self.converse(&mut peer, &to, kind, &round) => responses,
                 _ = stopped.wait_for(|stopped| *stopped) => return,
             };
-            let mut answers = answers.unwrap_or_else(|error| {
+            let mut responses = responses.unwrap_or_else(|error| {
                 tracing::debug!(node = node.0, %error, "Failed to reach the share coordinator");
                 BTreeMap::new()
             });
-            for asked in round {
-                let place = (asked.key.topic, asked.key.partition);
-                let replies = answers.get_mut(&asked.key.group);
+            for pending in round {
+                let place = (pending.key.topic, pending.key.partition);
+                let replies = responses.get_mut(&pending.key.group);
                 let reply = replies.and_then(|replies| replies.remove(&place));
-                let failed = || asked.ask.refused(ErrorCode::NetworkException);
-                // Whoever asked may have gone.
-                let _ = asked.answer.send(reply.unwrap_or_else(failed));
+                let failed = || pending.op.refused(ErrorCode::NetworkException);
+                // The requester may have gone.
+                let _ = pending.reply_tx.send(reply.unwrap_or_else(failed));
             }
         }
     }
 
-    /// Asks, and gives the answers by group. A connection that was idle may turn out to be closed:
+    /// Sends, and returns results by group. A connection that was idle may turn out to be closed:
     /// then a new one is tried, for nothing here is spoiled by being done twice.
     async fn converse(
         &self,
         peer: &mut Option<PeerClient>,
         to: &(Arc<str>, u16),
         kind: Kind,
-        round: &[Asked],
+        round: &[PendingOp],
     ) -> Result<BTreeMap<Arc<str>, Replies>, Failure> {
-        let mut groups: BTreeMap<&Arc<str>, Vec<(&ShareKey, &ShareAsk)>> = BTreeMap::new();
-        for asked in round {
-            groups.entry(&asked.key.group).or_default().push((&asked.key, &asked.ask));
+        let mut groups: BTreeMap<&Arc<str>, Vec<(&ShareKey, &ShareOp)>> = BTreeMap::new();
+        for pending in round {
+            groups.entry(&pending.key.group).or_default().push((&pending.key, &pending.op));
         }
         let (host, port) = to;
         let reused = peer.take().filter(|p| p.address() == format!("{host}:{port}"));
         if let Some(mut reused) = reused
-            && let Ok(answers) = speak(&mut reused, kind, &groups).await
+            && let Ok(replies) = speak(&mut reused, kind, &groups).await
         {
             *peer = Some(reused);
-            return Ok(answers);
+            return Ok(replies);
         }
         let mut fresh = PeerClient::connect(host, *port, &self.peers).await?;
-        let answers = speak(&mut fresh, kind, &groups).await?;
+        let replies = speak(&mut fresh, kind, &groups).await?;
         *peer = Some(fresh);
-        Ok(answers)
+        Ok(replies)
     }
 }
 
 /// What goes out next: of each share partition the first that waits, the rest later.
-fn next_round(waiting: &mut VecDeque<Asked>) -> Vec<Asked> {
-    waiting.retain(|asked| !asked.answer.is_closed());
+fn next_round(waiting: &mut VecDeque<PendingOp>) -> Vec<PendingOp> {
+    waiting.retain(|pending| !pending.reply_tx.is_closed());
     let mut keys = BTreeSet::new();
     let (mut now, mut later) = (Vec::new(), VecDeque::new());
-    for asked in waiting.drain(..) {
-        match keys.insert(asked.key.clone()) {
-            true => now.push(asked),
-            false => later.push_back(asked),
+    for pending in waiting.drain(..) {
+        match keys.insert(pending.key.clone()) {
+            true => now.push(pending),
+            false => later.push_back(pending),
         }
     }
     *waiting = later;
     now
 }
 
-type Groups<'a> = BTreeMap<&'a Arc<str>, Vec<(&'a ShareKey, &'a ShareAsk)>>;
+type Groups<'a> = BTreeMap<&'a Arc<str>, Vec<(&'a ShareKey, &'a ShareOp)>>;
 
 async fn speak(
     peer: &mut PeerClient,
@@ -321,29 +321,29 @@ async fn speak(
     }
 }
 
-/// Sends a request a group, some of them before the first answer has come.
+/// Sends one request per group, some of them before the first response arrives.
 async fn exchange<R: Request>(
     peer: &mut PeerClient,
     groups: &Groups<'_>,
     version: i16,
-    request: impl Fn(&str, Asks<'_>) -> R,
+    request: impl Fn(&str, ShareOps<'_>) -> R,
     replies: impl Fn(R::Response) -> Replies,
 ) -> Result<BTreeMap<Arc<str>, Replies>, Failure> {
-    let (mut answers, mut awaited) = (BTreeMap::new(), VecDeque::new());
+    let (mut responses, mut awaited) = (BTreeMap::new(), VecDeque::new());
     let mut rest = (1_i32..).zip(groups);
     loop {
         if awaited.len() < IN_FLIGHT_MAX
-            && let Some((number, (group, asks))) = rest.next()
+            && let Some((number, (group, ops))) = rest.next()
         {
-            let request = request(group, asks);
+            let request = request(group, ops);
             peer.send(encode_request(number, Some(CLIENT_ID), &request, version)?).await?;
             awaited.push_back(group);
             continue;
         }
-        let Some(group) = awaited.pop_front() else { return Ok(answers) };
-        let answer = peer.receive().await?;
-        let (_, response) = decode_response::<R::Response>(&answer, version)?;
-        answers.insert(Arc::clone(group), replies(response));
+        let Some(group) = awaited.pop_front() else { return Ok(responses) };
+        let reply = peer.receive().await?;
+        let (_, response) = decode_response::<R::Response>(&reply, version)?;
+        responses.insert(Arc::clone(group), replies(response));
     }
 }
 
@@ -354,8 +354,8 @@ impl SharePersister for Persister {
         state_epoch: i32,
         start_offset: Offset,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        let ask = ShareAsk::Initialize { state_epoch, start_offset };
-        self.ask(key, ask).map(ShareReply::done).boxed()
+        let op = ShareOp::Initialize { state_epoch, start_offset };
+        self.submit(key, op).map(ShareReply::done).boxed()
     }
 
     fn read(
@@ -363,15 +363,15 @@ impl SharePersister for Persister {
         key: ShareKey,
         leader_epoch: i32,
     ) -> BoxFuture<'static, Result<ShareState, ErrorCode>> {
-        self.ask(key, ShareAsk::Read { leader_epoch }).map(ShareReply::state).boxed()
+        self.submit(key, ShareOp::Read { leader_epoch }).map(ShareReply::state).boxed()
     }
 
     fn write(&self, key: ShareKey, write: ShareWrite) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.ask(key, ShareAsk::Write(write)).map(ShareReply::done).boxed()
+        self.submit(key, ShareOp::Write(write)).map(ShareReply::done).boxed()
     }
 
     fn delete(&self, key: ShareKey) -> BoxFuture<'static, Result<(), ErrorCode>> {
-        self.ask(key, ShareAsk::Delete).map(ShareReply::done).boxed()
+        self.submit(key, ShareOp::Delete).map(ShareReply::done).boxed()
     }
 
     fn summary(
@@ -379,6 +379,6 @@ impl SharePersister for Persister {
         key: ShareKey,
         leader_epoch: i32,
     ) -> BoxFuture<'static, Result<ShareSummary, ErrorCode>> {
-        self.ask(key, ShareAsk::Summary { leader_epoch }).map(ShareReply::summary).boxed()
+        self.submit(key, ShareOp::Summary { leader_epoch }).map(ShareReply::summary).boxed()
     }
 }

@@ -1,4 +1,4 @@
-//! What share state asks of the rest of the broker: to give up the beginning of its log, and where
+//! What share state needs of the rest of the broker: to give up the beginning of its log, and where
 //! share coordinators are. The broker implements them over its replicas and its image.
 
 use std::{fmt, sync::Arc};

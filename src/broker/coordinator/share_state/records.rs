@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::persister::{ShareKey, StateBatch};
-pub use crate::coordinator::runtime::codec::RecordError;
+pub(crate) use crate::coordinator::runtime::codec::RecordError;
 use crate::{
     base::{ErrorCode, Offset},
     coordinator::runtime::codec::{Reader, Writer, fill},
@@ -44,7 +44,7 @@ pub enum ShareValue {
 pub struct Snapshot {
     /// Counts the snapshots of this share partition.
     pub snapshot_epoch: i32,
-    /// Raised each time the state is set anew.
+    /// Raised each time the state is reset.
     pub state_epoch: i32,
     /// The leader epoch of the last leader that read the state.
     pub leader_epoch: i32,
@@ -134,7 +134,7 @@ impl ShareRecord {
 
     /// Bytes of the record, about.
     #[must_use]
-    pub fn len_about(&self) -> usize {
+    pub(crate) fn len_about(&self) -> usize {
         let batches = match &self.value {
             ShareValue::Snapshot(s) => s.batches.len(),
             ShareValue::Update(u) => u.batches.len(),

@@ -1,10 +1,10 @@
-//! What brokers ask the share coordinator, from calls to the wire's requests, and its responses back.
+//! Converts calls on the share coordinator to wire requests, and its responses back.
 //! Synchronous.
 
 use std::collections::BTreeMap;
 
 use super::{
-    calls::{ShareAsk, ShareReply},
+    calls::{ShareOp, ShareReply},
     persister::{ShareKey, ShareState, ShareSummary, StateBatch},
 };
 use crate::{
@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Summary,
 }
 
-impl ShareAsk {
+impl ShareOp {
     pub(crate) const fn kind(&self) -> Kind {
         match self {
             Self::Initialize { .. } => Kind::Initialize,
@@ -40,60 +40,63 @@ impl ShareAsk {
     }
 }
 
-/// What is asked of share partitions of one group, all by one API.
-pub(super) type Asks<'a> = &'a [(&'a ShareKey, &'a ShareAsk)];
+/// Operations on share partitions of one group, all by one API.
+pub(super) type ShareOps<'a> = &'a [(&'a ShareKey, &'a ShareOp)];
 
-/// Answers, by share partition.
+/// Results, by share partition.
 pub(crate) type Replies = BTreeMap<(Uuid, PartitionId), ShareReply>;
 
-/// Topics with what `of` makes of each ask.
+/// Topics with what `of` makes of each operation.
 fn by_topic<P, T>(
-    asks: Asks<'_>,
-    of: impl Fn(PartitionId, &ShareAsk) -> Option<P>,
+    ops: ShareOps<'_>,
+    of: impl Fn(PartitionId, &ShareOp) -> Option<P>,
     topic: impl Fn(Uuid, Vec<P>) -> T,
 ) -> Vec<T> {
     let mut topics: BTreeMap<Uuid, Vec<P>> = BTreeMap::new();
-    for (key, ask) in asks {
-        if let Some(partition) = of(key.partition, ask) {
+    for (key, op) in ops {
+        if let Some(partition) = of(key.partition, op) {
             topics.entry(key.topic).or_default().push(partition);
         }
     }
     topics.into_iter().map(|(id, partitions)| topic(id, partitions)).collect()
 }
 
-pub(super) fn initialize_request(group: &str, asks: Asks<'_>) -> InitializeShareGroupStateRequest {
-    let of = |partition, ask: &ShareAsk| match *ask {
-        ShareAsk::Initialize { state_epoch, start_offset } => {
+pub(super) fn initialize_request(
+    group: &str,
+    ops: ShareOps<'_>,
+) -> InitializeShareGroupStateRequest {
+    let of = |partition, op: &ShareOp| match *op {
+        ShareOp::Initialize { state_epoch, start_offset } => {
             Some(InitializeStatePartition { partition, state_epoch, start_offset })
         }
         _ => None,
     };
     let topic = |topic_id, partitions| InitializeStateData { topic_id, partitions };
-    let topics = by_topic(asks, of, topic);
+    let topics = by_topic(ops, of, topic);
     InitializeShareGroupStateRequest { group_id: group.to_owned(), topics }
 }
 
-fn read_topics(asks: Asks<'_>) -> Vec<ReadStateData> {
-    let of = |partition, ask: &ShareAsk| match *ask {
-        ShareAsk::Read { leader_epoch } | ShareAsk::Summary { leader_epoch } => {
+fn read_topics(ops: ShareOps<'_>) -> Vec<ReadStateData> {
+    let of = |partition, op: &ShareOp| match *op {
+        ShareOp::Read { leader_epoch } | ShareOp::Summary { leader_epoch } => {
             Some(ReadStatePartition { partition, leader_epoch })
         }
         _ => None,
     };
-    by_topic(asks, of, |topic_id, partitions| ReadStateData { topic_id, partitions })
+    by_topic(ops, of, |topic_id, partitions| ReadStateData { topic_id, partitions })
 }
 
-pub(super) fn read_request(group: &str, asks: Asks<'_>) -> ReadShareGroupStateRequest {
-    ReadShareGroupStateRequest { group_id: group.to_owned(), topics: read_topics(asks) }
+pub(super) fn read_request(group: &str, ops: ShareOps<'_>) -> ReadShareGroupStateRequest {
+    ReadShareGroupStateRequest { group_id: group.to_owned(), topics: read_topics(ops) }
 }
 
-pub(super) fn summary_request(group: &str, asks: Asks<'_>) -> ReadShareGroupStateSummaryRequest {
-    ReadShareGroupStateSummaryRequest { group_id: group.to_owned(), topics: read_topics(asks) }
+pub(super) fn summary_request(group: &str, ops: ShareOps<'_>) -> ReadShareGroupStateSummaryRequest {
+    ReadShareGroupStateSummaryRequest { group_id: group.to_owned(), topics: read_topics(ops) }
 }
 
-pub(super) fn write_request(group: &str, asks: Asks<'_>) -> WriteShareGroupStateRequest {
-    let of = |partition, ask: &ShareAsk| match ask {
-        ShareAsk::Write(write) => Some(WriteStatePartition {
+pub(super) fn write_request(group: &str, ops: ShareOps<'_>) -> WriteShareGroupStateRequest {
+    let of = |partition, op: &ShareOp| match op {
+        ShareOp::Write(write) => Some(WriteStatePartition {
             partition,
             state_epoch: write.state_epoch,
             leader_epoch: write.leader_epoch,
@@ -104,13 +107,13 @@ pub(super) fn write_request(group: &str, asks: Asks<'_>) -> WriteShareGroupState
         _ => None,
     };
     let topic = |topic_id, partitions| WriteStateData { topic_id, partitions };
-    WriteShareGroupStateRequest { group_id: group.to_owned(), topics: by_topic(asks, of, topic) }
+    WriteShareGroupStateRequest { group_id: group.to_owned(), topics: by_topic(ops, of, topic) }
 }
 
-pub(super) fn delete_request(group: &str, asks: Asks<'_>) -> DeleteShareGroupStateRequest {
-    let of = |partition, _: &ShareAsk| Some(DeleteStatePartition { partition });
+pub(super) fn delete_request(group: &str, ops: ShareOps<'_>) -> DeleteShareGroupStateRequest {
+    let of = |partition, _: &ShareOp| Some(DeleteStatePartition { partition });
     let topic = |topic_id, partitions| DeleteStateData { topic_id, partitions };
-    DeleteShareGroupStateRequest { group_id: group.to_owned(), topics: by_topic(asks, of, topic) }
+    DeleteShareGroupStateRequest { group_id: group.to_owned(), topics: by_topic(ops, of, topic) }
 }
 
 const fn outcome<T>(code: ErrorCode, value: T) -> Result<T, ErrorCode>

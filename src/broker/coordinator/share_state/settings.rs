@@ -16,13 +16,13 @@ pub struct ShareSettings {
     /// snapshots have replaced.
     pub prune_interval_ms: i64,
     /// `share.coordinator.cold.partition.snapshot.interval.ms`: state that has not changed for so
-    /// long is written down anew.
+    /// long is snapshotted again.
     pub cold_snapshot_interval_ms: i64,
-    /// `share.coordinator.load.buffer.size`: bytes asked for in one read while a shard loads.
+    /// `share.coordinator.load.buffer.size`: bytes requested per read while a shard loads.
     pub load_buffer_bytes: usize,
     /// `share.coordinator.state.topic.compression.codec`.
     pub compression: Compression,
-    /// `share.coordinator.state.topic.num.partitions`, until the topic exists and tells its own
+    /// `share.coordinator.state.topic.num.partitions`, until the topic exists and has its own
     /// count.
     pub partitions: i32,
 }

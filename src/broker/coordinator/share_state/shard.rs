@@ -2,9 +2,9 @@
 //! (`ShareCoordinatorShard.java`). Synchronous.
 //!
 //! What a call decides is appended and, once the log has taken it, part of the state that the next
-//! call sees. No caller is told of anything, be it read or written, before all that it rests on is
-//! committed: replies leave in the order of the appends. An append that the log refuses changes
-//! nothing. An append whose high watermark does not come in time is answered with an error, but
+//! call sees. No caller gets any result, be it read or written, before all that it rests on is
+//! committed: replies leave in the order of the appends. An append that the log rejects changes
+//! nothing. An append whose high watermark does not come in time completes with an error, but
 //! stays: it may still be committed, here or by the next leader.
 
 use std::{
@@ -14,7 +14,7 @@ use std::{
 
 use super::{
     batches::combine,
-    calls::{ShareAsk, ShareCall, ShareEffect, ShareReply},
+    calls::{ShareCall, ShareEffect, ShareOp, ShareReply},
     persister::{ShareKey, ShareState, ShareSummary, ShareWrite},
     records::{RecordError, ShareRecord, ShareValue, Snapshot, Update, encode},
     settings::ShareSettings,
@@ -208,21 +208,21 @@ impl ShareShard {
     // Calls.
 
     /// The checks of Kafka, in its order.
-    fn check(&self, key: &ShareKey, exists: bool, ask: &ShareAsk) -> Result<(), ErrorCode> {
+    fn check(&self, key: &ShareKey, exists: bool, op: &ShareOp) -> Result<(), ErrorCode> {
         if key.partition < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
         let kept = self.states.get(key);
-        let is_stale = |said: i32, seen: i32| said != UNCHANGED && said < seen;
-        match (ask, kept) {
-            (ShareAsk::Read { .. } | ShareAsk::Write(_), None) => {
+        let is_stale = |given: i32, seen: i32| given != UNCHANGED && given < seen;
+        match (op, kept) {
+            (ShareOp::Read { .. } | ShareOp::Write(_), None) => {
                 return Err(ErrorCode::InvalidRequest);
             }
-            (ShareAsk::Write(write), Some(_)) if !write.batches.iter().all(|b| b.is_sound()) => {
+            (ShareOp::Write(write), Some(_)) if !write.batches.iter().all(|b| b.is_sound()) => {
                 return Err(ErrorCode::InvalidRequest);
             }
             (
-                ShareAsk::Read { leader_epoch } | ShareAsk::Write(ShareWrite { leader_epoch, .. }),
+                ShareOp::Read { leader_epoch } | ShareOp::Write(ShareWrite { leader_epoch, .. }),
                 Some(kept),
             ) if is_stale(*leader_epoch, kept.leader_epoch)
                 && !mutant(Mutant::ShareFenceSkipped) =>
@@ -230,8 +230,8 @@ impl ShareShard {
                 return Err(ErrorCode::FencedLeaderEpoch);
             }
             (
-                ShareAsk::Initialize { state_epoch, .. }
-                | ShareAsk::Write(ShareWrite { state_epoch, .. }),
+                ShareOp::Initialize { state_epoch, .. }
+                | ShareOp::Write(ShareWrite { state_epoch, .. }),
                 Some(kept),
             ) if is_stale(*state_epoch, kept.state_epoch) => {
                 return Err(ErrorCode::FencedStateEpoch);
@@ -306,7 +306,7 @@ impl ShareShard {
         let state = &kept.state;
         let leader_epoch = leader_epoch.unwrap_or(state.leader_epoch);
         // A request may be carried out twice, the second time after later ones (its sender gave its
-        // connection up and asked anew). Within a state epoch the start offset only grows; taken
+        // connection up and retried). Within a state epoch the start offset only grows; taken
         // back, it would hand out again what was finished with and is not kept any more.
         let written = match write.start_offset {
             -1 => -1,
@@ -348,8 +348,14 @@ impl ShareShard {
         self.append_all(gone.collect(), out);
     }
 
-    /// Answers once all that was appended so far is committed.
-    fn answer(&mut self, token: Token, reply: ShareReply, now: Now, out: &mut Vec<ShareEffect>) {
+    /// Replies once all that was appended so far is committed.
+    fn reply_when_committed(
+        &mut self,
+        token: Token,
+        reply: ShareReply,
+        now: Now,
+        out: &mut Vec<ShareEffect>,
+    ) {
         match self.pending.back_mut() {
             Some(last) if last.deadline > now.mono => last.replies.push((token, reply)),
             // What it rests on did not become durable in time, and may yet be lost.
@@ -382,7 +388,7 @@ impl ShareShard {
         out.push(ShareEffect::Append { ticket, records });
     }
 
-    fn tell_late(&mut self, until: Mono, error: ErrorCode, out: &mut Vec<ShareEffect>) {
+    fn expire_waiters(&mut self, until: Mono, error: ErrorCode, out: &mut Vec<ShareEffect>) {
         for pending in self.pending.iter_mut().take_while(|p| p.deadline <= until) {
             let late = std::mem::take(&mut pending.replies).into_iter();
             out.extend(late.map(|(token, reply)| ShareEffect::Reply {
@@ -412,7 +418,7 @@ impl ShareShard {
         }
     }
 
-    /// Writes down anew the state of what has not changed for long, so that old records can be given
+    /// Snapshots again the state of what has not changed for long, so that old records can be given
     /// up; not if nothing has changed at all since that was done last.
     fn snapshot_cold(&mut self, now: Now, out: &mut Vec<ShareEffect>) {
         if self.states.values().all(|k| k.state.create_ms != k.state.write_ms) {
@@ -453,31 +459,31 @@ impl Machine for ShareShard {
     }
 
     fn handle(&mut self, token: Token, call: Self::Call, now: Now, out: &mut Vec<ShareEffect>) {
-        let (key, exists, ask) = match call {
-            ShareCall::Key { key, exists, ask } => (key, exists, ask),
+        let (key, exists, op) = match call {
+            ShareCall::Key { key, exists, op } => (key, exists, op),
             ShareCall::TopicsDeleted(topics) => {
                 self.forget(&topics, out);
-                return self.answer(token, ShareReply::Done(Ok(())), now, out);
+                return self.reply_when_committed(token, ShareReply::Done(Ok(())), now, out);
             }
         };
-        if let Err(error) = self.check(&key, exists, &ask) {
-            return self.answer(token, ask.refused(error), now, out);
+        if let Err(error) = self.check(&key, exists, &op) {
+            return self.reply_when_committed(token, op.refused(error), now, out);
         }
-        let (reply, value) = match ask {
-            ShareAsk::Initialize { state_epoch, start_offset } => {
+        let (reply, value) = match op {
+            ShareOp::Initialize { state_epoch, start_offset } => {
                 let state = self.initial(&key, state_epoch, start_offset, now.wall_ms);
                 (ShareReply::Done(Ok(())), Some(ShareValue::Snapshot(state)))
             }
-            ShareAsk::Read { leader_epoch } => self.read(&key, leader_epoch, now.wall_ms),
-            ShareAsk::Write(write) => {
+            ShareOp::Read { leader_epoch } => self.read(&key, leader_epoch, now.wall_ms),
+            ShareOp::Write(write) => {
                 let value = self.change(&key, &write, None, now.wall_ms);
                 (ShareReply::Done(Ok(())), value)
             }
-            ShareAsk::Delete => {
+            ShareOp::Delete => {
                 let value = self.states.contains_key(&key).then_some(ShareValue::Tombstone);
                 (ShareReply::Done(Ok(())), value)
             }
-            ShareAsk::Summary { .. } => {
+            ShareOp::Summary { .. } => {
                 let summary = self.states.get(&key).map_or(NOTHING_KEPT, |kept| ShareSummary {
                     state_epoch: kept.state.state_epoch,
                     leader_epoch: kept.state.leader_epoch,
@@ -491,7 +497,7 @@ impl Machine for ShareShard {
             Some(value) => {
                 self.append(vec![ShareRecord { key, value }], Some((token, reply)), out);
             }
-            None => self.answer(token, reply, now, out),
+            None => self.reply_when_committed(token, reply, now, out),
         }
     }
 
@@ -549,7 +555,7 @@ impl Machine for ShareShard {
     }
 
     fn commit_lost(&mut self, error: ErrorCode, _now: Now, out: &mut Vec<ShareEffect>) {
-        self.tell_late(Mono::NEVER, error, out);
+        self.expire_waiters(Mono::NEVER, error, out);
     }
 
     fn first_uncommitted(&self) -> Option<Offset> {
@@ -564,7 +570,7 @@ impl Machine for ShareShard {
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Vec<ShareEffect>) {
-        self.tell_late(now.mono, ErrorCode::RequestTimedOut, out);
+        self.expire_waiters(now.mono, ErrorCode::RequestTimedOut, out);
         if self.prune_at <= now.mono {
             self.prune_at = now.mono.after_ms(self.settings.prune_interval_ms);
             self.prune(out);
@@ -576,7 +582,7 @@ impl Machine for ShareShard {
     }
 
     fn unload(&mut self, _now: Now, out: &mut Vec<ShareEffect>) {
-        self.tell_late(Mono::NEVER, ErrorCode::NotCoordinator, out);
+        self.expire_waiters(Mono::NEVER, ErrorCode::NotCoordinator, out);
     }
 
     fn size(&self) -> String {

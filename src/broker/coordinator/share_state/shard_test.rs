@@ -31,8 +31,8 @@ fn batch(first: Offset, last: Offset, state: i8) -> StateBatch {
     StateBatch { first, last, state, delivery_count: 1 }
 }
 
-fn write(leader_epoch: i32, batches: &[StateBatch]) -> ShareAsk {
-    ShareAsk::Write(ShareWrite {
+fn write(leader_epoch: i32, batches: &[StateBatch]) -> ShareOp {
+    ShareOp::Write(ShareWrite {
         state_epoch: 1,
         leader_epoch,
         start_offset: -1,
@@ -41,9 +41,9 @@ fn write(leader_epoch: i32, batches: &[StateBatch]) -> ShareAsk {
     })
 }
 
-const INITIALIZE: ShareAsk = ShareAsk::Initialize { state_epoch: 1, start_offset: 10 };
-const READ: ShareAsk = ShareAsk::Read { leader_epoch: -1 };
-const SUMMARY: ShareAsk = ShareAsk::Summary { leader_epoch: -1 };
+const INITIALIZE: ShareOp = ShareOp::Initialize { state_epoch: 1, start_offset: 10 };
+const READ: ShareOp = ShareOp::Read { leader_epoch: -1 };
+const SUMMARY: ShareOp = ShareOp::Summary { leader_epoch: -1 };
 const DONE: ShareReply = ShareReply::Done(Ok(()));
 
 impl World {
@@ -104,19 +104,19 @@ impl World {
         Ok(Appended { last_offset: self.next - 1, high_watermark: self.high_watermark })
     }
 
-    fn call(&mut self, key: ShareKey, ask: ShareAsk) -> Token {
+    fn call(&mut self, key: ShareKey, op: ShareOp) -> Token {
         self.next_token += 1;
         let token = self.next_token;
-        let call = ShareCall::Key { exists: key.partition < 8, key, ask };
+        let call = ShareCall::Key { exists: key.partition < 8, key, op };
         self.step(|shard, now, out| shard.handle(token, call, now, out));
         token
     }
 
-    /// The answer that comes at once.
-    fn ask(&mut self, partition: i32, ask: ShareAsk) -> ShareReply {
-        let token = self.call(key(partition), ask);
-        let (answered, reply) = self.replies.pop().expect("it is answered at once");
-        assert_eq!(answered, token);
+    /// The reply that comes at once.
+    fn call_now(&mut self, partition: i32, op: ShareOp) -> ShareReply {
+        let token = self.call(key(partition), op);
+        let (replied, reply) = self.replies.pop().expect("it is answered at once");
+        assert_eq!(replied, token);
         reply
     }
 
@@ -132,7 +132,7 @@ impl World {
     }
 
     fn state(&mut self, partition: i32) -> ShareState {
-        self.ask(partition, READ).state().unwrap()
+        self.call_now(partition, READ).state().unwrap()
     }
 
     fn kinds(&self) -> String {
@@ -148,9 +148,9 @@ impl World {
 #[test]
 fn every_so_many_updates_a_snapshot_is_written_and_a_replay_gives_the_same() {
     let mut world = World::new();
-    assert_eq!(world.ask(0, INITIALIZE), DONE);
+    assert_eq!(world.call_now(0, INITIALIZE), DONE);
     for n in 0..7 {
-        assert_eq!(world.ask(0, write(-1, &[batch(10 + n, 10 + n, 2)])), DONE);
+        assert_eq!(world.call_now(0, write(-1, &[batch(10 + n, 10 + n, 2)])), DONE);
     }
     assert_eq!(world.kinds(), "suusuusu");
     let state = world.state(0);
@@ -165,41 +165,41 @@ fn every_so_many_updates_a_snapshot_is_written_and_a_replay_gives_the_same() {
 fn leaders_and_epochs_that_are_over_are_fenced_also_after_a_replay() {
     let mut world = World::new();
     let fenced = ShareReply::State(Err(ErrorCode::FencedLeaderEpoch));
-    world.ask(0, ShareAsk::Initialize { state_epoch: 3, start_offset: -1 });
-    assert!(world.ask(0, ShareAsk::Read { leader_epoch: 7 }).error().is_none());
+    world.call_now(0, ShareOp::Initialize { state_epoch: 3, start_offset: -1 });
+    assert!(world.call_now(0, ShareOp::Read { leader_epoch: 7 }).error().is_none());
     assert_eq!(world.kinds(), "su", "that it was read in epoch 7 is written down");
-    assert!(world.ask(0, ShareAsk::Read { leader_epoch: 7 }).error().is_none());
+    assert!(world.call_now(0, ShareOp::Read { leader_epoch: 7 }).error().is_none());
     assert_eq!(world.kinds(), "su", "once");
     let mut world = World::over(world.log, world.next);
-    assert_eq!(world.ask(0, ShareAsk::Read { leader_epoch: 6 }), fenced);
-    let summary = world.ask(0, SUMMARY).summary().unwrap();
+    assert_eq!(world.call_now(0, ShareOp::Read { leader_epoch: 6 }), fenced);
+    let summary = world.call_now(0, SUMMARY).summary().unwrap();
     assert_eq!((summary.state_epoch, summary.leader_epoch), (3, 7));
     let stale = ShareReply::Done(Err(ErrorCode::FencedStateEpoch));
-    assert_eq!(world.ask(0, write(7, &[])), stale);
-    assert_eq!(world.ask(0, ShareAsk::Initialize { state_epoch: 2, start_offset: 4 }), stale);
-    // Set anew, the leader of before is still known.
-    assert_eq!(world.ask(0, ShareAsk::Initialize { state_epoch: 4, start_offset: 5 }), DONE);
-    assert_eq!(world.ask(0, ShareAsk::Read { leader_epoch: 6 }), fenced);
-    let summary = world.ask(0, SUMMARY).summary().unwrap();
+    assert_eq!(world.call_now(0, write(7, &[])), stale);
+    assert_eq!(world.call_now(0, ShareOp::Initialize { state_epoch: 2, start_offset: 4 }), stale);
+    // After a reset, the old leader is still known.
+    assert_eq!(world.call_now(0, ShareOp::Initialize { state_epoch: 4, start_offset: 5 }), DONE);
+    assert_eq!(world.call_now(0, ShareOp::Read { leader_epoch: 6 }), fenced);
+    let summary = world.call_now(0, SUMMARY).summary().unwrap();
     assert_eq!((summary.state_epoch, summary.leader_epoch), (4, 0));
     assert_eq!((summary.start_offset, summary.delivery_complete), (5, 0));
-    assert_eq!(world.ask(9, INITIALIZE).error(), Some(ErrorCode::UnknownTopicOrPartition));
-    assert_eq!(world.ask(-1, INITIALIZE).error(), Some(ErrorCode::InvalidRequest));
+    assert_eq!(world.call_now(9, INITIALIZE).error(), Some(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(world.call_now(-1, INITIALIZE).error(), Some(ErrorCode::InvalidRequest));
 }
 
 #[test]
 fn a_write_that_comes_late_does_not_take_the_start_offset_back() {
     let mut world = World::new();
-    world.ask(1, INITIALIZE);
+    world.call_now(1, INITIALIZE);
     let write = |start_offset, batches: &[StateBatch]| {
-        let ShareAsk::Write(write) = write(0, batches) else { unreachable!() };
-        ShareAsk::Write(ShareWrite { start_offset, ..write })
+        let ShareOp::Write(write) = write(0, batches) else { unreachable!() };
+        ShareOp::Write(ShareWrite { start_offset, ..write })
     };
     for _ in 0..3 {
         // The third is written as a snapshot.
-        world.ask(1, write(10, &[batch(15, 16, 2)]));
-        world.ask(1, write(20, &[]));
-        world.ask(1, write(10, &[batch(15, 16, 2)]));
+        world.call_now(1, write(10, &[batch(15, 16, 2)]));
+        world.call_now(1, write(20, &[]));
+        world.call_now(1, write(10, &[batch(15, 16, 2)]));
         assert_eq!((world.state(1).start_offset, world.state(1).batches), (20, Vec::new()));
     }
 }
@@ -207,7 +207,7 @@ fn a_write_that_comes_late_does_not_take_the_start_offset_back() {
 #[test]
 fn nobody_is_told_what_is_not_committed() {
     let mut world = World::new();
-    world.ask(0, INITIALIZE);
+    world.call_now(0, INITIALIZE);
     world.commits = false;
     let first = world.call(key(0), write(-1, &[batch(10, 10, 2)]));
     let second = world.call(key(0), write(-1, &[batch(11, 11, 2)]));
@@ -227,13 +227,13 @@ fn nobody_is_told_what_is_not_committed() {
     world.pass_ms(1);
     let unavailable = ErrorCode::CoordinatorNotAvailable;
     assert_eq!(world.replies.pop(), Some((late, ShareReply::Done(Err(unavailable)))));
-    assert_eq!(world.ask(0, READ).error(), Some(unavailable));
+    assert_eq!(world.call_now(0, READ).error(), Some(unavailable));
     world.commit();
     assert_eq!(world.state(0).batches, [batch(10, 12, 2)]);
 
-    // What the log refuses changes nothing.
+    // What the log rejects changes nothing.
     world.refuses = Some(ErrorCode::NotEnoughReplicas);
-    assert_eq!(world.ask(0, write(-1, &[batch(13, 13, 2)])).error(), Some(unavailable));
+    assert_eq!(world.call_now(0, write(-1, &[batch(13, 13, 2)])).error(), Some(unavailable));
     assert_eq!(world.state(0).batches, [batch(10, 12, 2)]);
 
     // Nor is anybody forgotten when the shard goes.
@@ -249,10 +249,10 @@ fn nobody_is_told_what_is_not_committed() {
 fn what_snapshots_have_replaced_is_given_up_once_they_are_committed() {
     let mut world = World::new();
     for partition in 0..2 {
-        world.ask(partition, INITIALIZE);
+        world.call_now(partition, INITIALIZE);
     }
     for _ in 0..3 {
-        world.ask(0, write(-1, &[]));
+        world.call_now(0, write(-1, &[]));
     }
     assert_eq!(world.kinds(), "ssuus");
     world.pass_ms(299_999);
@@ -287,13 +287,13 @@ fn what_snapshots_have_replaced_is_given_up_once_they_are_committed() {
 #[test]
 fn cold_state_is_written_down_anew_only_while_other_state_changes() {
     let mut world = World::new();
-    world.ask(0, INITIALIZE);
-    world.ask(0, write(4, &[batch(10, 12, 4)]));
+    world.call_now(0, INITIALIZE);
+    world.call_now(0, write(4, &[batch(10, 12, 4)]));
     world.pass_ms(300_000);
     assert_eq!(world.kinds(), "sus");
     let state = world.state(0);
     assert_eq!(state.batches, [batch(10, 12, 4)]);
-    world.ask(1, INITIALIZE);
+    world.call_now(1, INITIALIZE);
     world.pass_ms(300_000);
     assert_eq!(world.kinds(), "sussss", "the old and the new");
     world.pass_ms(600_000);
@@ -308,28 +308,28 @@ fn cold_state_is_written_down_anew_only_while_other_state_changes() {
 fn what_is_deleted_and_topics_that_are_gone_leave_tombstones_alone() {
     let mut world = World::new();
     let other = ShareKey { topic: Uuid([2; 16]), ..key(3) };
-    world.ask(0, INITIALIZE);
+    world.call_now(0, INITIALIZE);
     world.call(other.clone(), INITIALIZE);
-    assert_eq!(world.ask(0, ShareAsk::Delete), DONE);
-    assert_eq!(world.ask(0, ShareAsk::Delete), DONE);
+    assert_eq!(world.call_now(0, ShareOp::Delete), DONE);
+    assert_eq!(world.call_now(0, ShareOp::Delete), DONE);
     assert_eq!(world.kinds(), "sst");
-    assert_eq!(world.ask(0, SUMMARY), ShareReply::Summary(Ok(NOTHING_KEPT)));
+    assert_eq!(world.call_now(0, SUMMARY), ShareReply::Summary(Ok(NOTHING_KEPT)));
     // The topic of the other is not among those that the next coordinator knows.
     let world = World::over(world.log, world.next);
     assert_eq!((world.kinds().as_str(), world.shard.states.len()), ("sstt", 0));
     let mut world = World::over(world.log, world.next);
     world.pass_ms(300_000);
     assert_eq!(world.pruned, [3]);
-    world.ask(2, INITIALIZE);
+    world.call_now(2, INITIALIZE);
     let gone = ShareCall::TopicsDeleted(BTreeSet::from([Uuid([1; 16])]));
     world.step(|shard, now, out| shard.handle(77, gone, now, out));
     assert_eq!((world.kinds().as_str(), world.shard.states.len()), ("ssttst", 0));
 }
 
-/// What callers were told of one share partition.
+/// What callers have seen of one share partition.
 #[derive(Debug, Default, Clone)]
-struct Told {
-    /// Whether it is there; `None` while that hangs on what was not answered.
+struct Acknowledged {
+    /// Whether it is there; `None` while that depends on a call without a reply.
     there: Option<bool>,
     /// Records that were acknowledged for certain since it was set.
     certain: BTreeSet<Offset>,
@@ -337,8 +337,8 @@ struct Told {
     tried: BTreeSet<Offset>,
 }
 
-/// Writes, deletions, snapshots, pruning, refused and hanging appends, and crashes that lose what is
-/// not committed: what callers were told stays true, from the log as it was pruned.
+/// Writes, deletions, snapshots, pruning, rejected and hanging appends, and crashes that lose what
+/// is not committed: what callers have seen stays true, from the log as it was pruned.
 #[test]
 fn what_was_answered_stays_true_through_crashes_and_pruning() {
     use crate::testing::clock::Seeded;
@@ -346,29 +346,30 @@ fn what_was_answered_stays_true_through_crashes_and_pruning() {
     for seed in 0..40 {
         let mut random = Seeded::new(seed);
         let mut world = World::new();
-        let mut told: Vec<Told> =
-            (0..KEYS).map(|_| Told { there: Some(false), ..Told::default() }).collect();
-        let mut asked: BTreeMap<Token, (usize, char, Offset)> = BTreeMap::new();
+        let mut reported: Vec<Acknowledged> = (0..KEYS)
+            .map(|_| Acknowledged { there: Some(false), ..Acknowledged::default() })
+            .collect();
+        let mut requested: BTreeMap<Token, (usize, char, Offset)> = BTreeMap::new();
         for n in 0..200 {
             let (k, offset) = (random.below(KEYS), 10 + n);
             let partition = i32::try_from(k).unwrap();
             match random.below(20) {
                 0..10 => {
-                    told[k].tried.insert(offset);
+                    reported[k].tried.insert(offset);
                     let token = world.call(key(partition), write(-1, &[batch(offset, offset, 2)]));
-                    asked.insert(token, (k, 'w', offset));
+                    requested.insert(token, (k, 'w', offset));
                 }
                 10..12 => {
-                    told[k].there = None;
-                    told[k].certain.clear();
+                    reported[k].there = None;
+                    reported[k].certain.clear();
                     let token = world.call(key(partition), INITIALIZE);
-                    asked.insert(token, (k, 'i', offset));
+                    requested.insert(token, (k, 'i', offset));
                 }
                 12 => {
-                    told[k].there = None;
-                    told[k].certain.clear();
-                    let token = world.call(key(partition), ShareAsk::Delete);
-                    asked.insert(token, (k, 'd', offset));
+                    reported[k].there = None;
+                    reported[k].certain.clear();
+                    let token = world.call(key(partition), ShareOp::Delete);
+                    requested.insert(token, (k, 'd', offset));
                 }
                 13 => world.commits = random.one_in(2),
                 14 => world.refuses = random.one_in(3).then_some(ErrorCode::NotEnoughReplicas),
@@ -387,27 +388,27 @@ fn what_was_answered_stays_true_through_crashes_and_pruning() {
                     world = World::over(log, kept);
                     (world.now, world.next_token) = (now, token);
                     world.pruned.push(start);
-                    asked.clear();
+                    requested.clear();
                     world.step(|shard, now, out| shard.loaded(|_| true, now, out));
                 }
             }
             let last_pruned = world.pruned.last().copied().unwrap_or(0);
             assert!(world.pruned.iter().all(|p| *p <= last_pruned), "{seed}: {:?}", world.pruned);
             for (token, reply) in std::mem::take(&mut world.replies) {
-                let Some((k, kind, offset)) = asked.remove(&token) else { continue };
-                // An answer to an older call says nothing if a newer one is under way.
-                let newer = asked.values().any(|(other, kind, _)| *other == k && *kind != 'w')
-                    || asked
+                let Some((k, kind, offset)) = requested.remove(&token) else { continue };
+                // A reply to an older call says nothing if a newer one is under way.
+                let newer = requested.values().any(|(other, kind, _)| *other == k && *kind != 'w')
+                    || requested
                         .range(..token)
                         .any(|(_, (other, kind, _))| *other == k && *kind != 'w');
-                let told = &mut told[k];
+                let reported = &mut reported[k];
                 if reply != DONE || newer {
                     continue;
                 }
                 match kind {
-                    'i' => told.there = Some(true),
-                    'd' => told.there = Some(false),
-                    _ if told.there == Some(true) => _ = told.certain.insert(offset),
+                    'i' => reported.there = Some(true),
+                    'd' => reported.there = Some(false),
+                    _ if reported.there == Some(true) => _ = reported.certain.insert(offset),
                     _ => {}
                 }
             }
@@ -416,17 +417,20 @@ fn what_was_answered_stays_true_through_crashes_and_pruning() {
             let mark = world.high_watermark;
             let committed = world.log.iter().filter(|(o, _)| (start..mark).contains(o)).cloned();
             let mut next = World::over(committed.collect(), mark);
-            for (k, told) in told.iter().enumerate() {
-                let read = next.ask(i32::try_from(k).unwrap(), READ).state();
-                let Some(there) = told.there else { continue };
-                assert_eq!(read.is_ok(), there, "{seed}.{n}: {k} {told:?} {read:?}");
+            for (k, reported) in reported.iter().enumerate() {
+                let read = next.call_now(i32::try_from(k).unwrap(), READ).state();
+                let Some(there) = reported.there else { continue };
+                assert_eq!(read.is_ok(), there, "{seed}.{n}: {k} {reported:?} {read:?}");
                 let found: BTreeSet<Offset> = read
                     .into_iter()
                     .flat_map(|s| s.batches)
                     .flat_map(|b| b.first..=b.last)
                     .collect();
-                assert!(told.certain.is_subset(&found), "{seed}.{n}: {k} {told:?} {found:?}");
-                assert!(found.is_subset(&told.tried), "{seed}.{n}: {k} {told:?} {found:?}");
+                assert!(
+                    reported.certain.is_subset(&found),
+                    "{seed}.{n}: {k} {reported:?} {found:?}"
+                );
+                assert!(found.is_subset(&reported.tried), "{seed}.{n}: {k} {reported:?} {found:?}");
             }
         }
     }

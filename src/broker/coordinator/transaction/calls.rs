@@ -27,7 +27,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// What stands in answers where there is none.
+    /// The value in replies where there is none.
     pub const NONE: Self = Self { id: -1, epoch: -1 };
 }
 
@@ -38,7 +38,7 @@ pub enum TxnCall {
     Init(InitCall),
     /// AddPartitionsToTxn and AddOffsetsToTxn.
     Add(AddCall),
-    /// AddPartitionsToTxn that only asks.
+    /// AddPartitionsToTxn that only verifies.
     Verify(AddCall),
     /// EndTxn.
     End(EndCall),
@@ -60,7 +60,7 @@ pub struct InitCall {
 pub struct AddCall {
     /// The transactional id; not empty.
     pub id: Arc<str>,
-    /// Who asks.
+    /// The requester.
     pub producer: Producer,
     /// The partitions.
     pub partitions: BTreeSet<TopicPartition>,
@@ -73,7 +73,7 @@ pub struct AddCall {
 pub struct EndCall {
     /// The transactional id; not empty.
     pub id: Arc<str>,
-    /// Who asks.
+    /// The requester.
     pub producer: Producer,
     /// Whether to commit; otherwise to abort.
     pub commit: bool,
@@ -81,7 +81,7 @@ pub struct EndCall {
     pub client_version: i16,
 }
 
-/// The answer to a [`TxnCall`].
+/// The reply to a [`TxnCall`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TxnReply {
     /// To [`TxnCall::Init`] and [`TxnCall::End`]: what the producer goes on as.
@@ -143,9 +143,9 @@ pub struct Markers {
     pub partitions: BTreeSet<TopicPartition>,
 }
 
-/// What the answer of a partition's leader to a marker means (`TransactionMarkerRequestCompletionHandler.scala`).
+/// The outcome of writing a marker (`TransactionMarkerRequestCompletionHandler.scala`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MarkerAnswer {
+pub enum MarkerResult {
     /// The marker is written, or none is needed.
     Done,
     /// It is to be sent again.
@@ -154,7 +154,7 @@ pub enum MarkerAnswer {
     Fenced,
 }
 
-impl MarkerAnswer {
+impl MarkerResult {
     /// By the leader's code.
     #[must_use]
     pub const fn of(code: ErrorCode) -> Self {
@@ -174,14 +174,14 @@ impl MarkerAnswer {
 /// What a shard wants done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TxnEffect {
-    /// Answer the caller.
+    /// Reply to the caller.
     Reply {
         /// Who waits.
         token: Token,
         /// With what.
         reply: TxnReply,
     },
-    /// Append these records as one batch, then tell the shard by `TxnShard::appended`, before any
+    /// Append these records as one batch, then notify the shard by `TxnShard::appended`, before any
     /// other call.
     Append {
         /// Given back with the result.
@@ -189,10 +189,10 @@ pub enum TxnEffect {
         /// Not empty.
         records: Vec<TxnRecord>,
     },
-    /// Write these markers, and tell the shard of each that is written by `TxnShard::marked`, until
+    /// Write these markers, and notify the shard of each one written by `TxnShard::marked`, until
     /// all are or the shard wants them no longer.
     Mark(Markers),
-    /// Get a fresh producer id and tell the shard by `TxnShard::producer_id`.
+    /// Get a fresh producer id and notify the shard by `TxnShard::producer_id`.
     WantProducerId,
 }
 

@@ -11,7 +11,7 @@ use crate::{
 
 /// One step before the transaction may complete.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Debt {
+pub(super) enum PendingStep {
     /// The topic is deleted: the metadata must keep the marker.
     Keep { topic_id: Uuid, last_epoch: LeaderEpoch },
     /// The topic is back, and this partition has not been sent the marker.
@@ -27,7 +27,7 @@ pub(super) struct Handled {
 }
 
 impl Handled {
-    /// Whether [`Handled::debts`] can have any: the quick test for every transaction.
+    /// Whether [`Handled::pending_steps`] can have any: the quick test for every transaction.
     pub(super) fn may_owe(&self, image: &Image) -> bool {
         let kept = image.management().kept_markers();
         self.were_gone
@@ -35,9 +35,14 @@ impl Handled {
     }
 
     /// The debts of a transaction that began at `start_ms`.
-    pub(super) fn debts(&self, image: &Image, producer_id: i64, start_ms: i64) -> BTreeSet<Debt> {
+    pub(super) fn pending_steps(
+        &self,
+        image: &Image,
+        producer_id: i64,
+        start_ms: i64,
+    ) -> BTreeSet<PendingStep> {
         let (management, topics) = (image.management(), image.topics());
-        let (mut debts, mut deleted) = (BTreeSet::new(), BTreeSet::new());
+        let (mut pending_steps, mut deleted) = (BTreeSet::new(), BTreeSet::new());
         for (name, partition) in &self.partitions {
             // A transaction that began after the deletion wrote to another topic of that name.
             let former = management.kept_markers().formerly(name);
@@ -46,7 +51,7 @@ impl Handled {
             for id in former.map(|(id, _)| id).chain(restored) {
                 match topics.by_id(id) {
                     Some(live) if live.partition(*partition).is_some() => {
-                        debts.insert(Debt::Write((live.name.clone(), *partition)));
+                        pending_steps.insert(PendingStep::Write((live.name.clone(), *partition)));
                     }
                     Some(_) => {}
                     None => _ = deleted.insert(id),
@@ -56,9 +61,9 @@ impl Handled {
         for kept in deleted.iter().filter_map(|id| management.deleted().get(id)) {
             let (topic_id, last_epoch) = (kept.topic.id, kept.last_epoch());
             if !management.kept_markers().has(topic_id, last_epoch, producer_id) {
-                debts.insert(Debt::Keep { topic_id, last_epoch });
+                pending_steps.insert(PendingStep::Keep { topic_id, last_epoch });
             }
         }
-        debts
+        pending_steps
     }
 }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{
-    calls::MarkerAnswer,
-    deleted::{Debt, Handled},
+    calls::MarkerResult,
+    deleted::{Handled, PendingStep},
     driver::Transactions,
     markers_driver::{self, Piece},
     ports::Leader,
@@ -35,17 +35,18 @@ async fn pay_all(txns: Transactions, piece: Piece, handled: Handled) {
         let Some(image) = txns.host().broker.image() else { return };
         let Some(epoch) = txns.marker_epoch(&piece) else { return };
         let Ok(described) = txns.describe(&piece.markers.id) else { return };
-        let debts = handled.debts(&image, piece.markers.producer.id, described.start_ms);
-        let debts: Vec<_> = debts.difference(&paid).cloned().collect();
-        if debts.is_empty() {
+        let pending_steps =
+            handled.pending_steps(&image, piece.markers.producer.id, described.start_ms);
+        let pending_steps: Vec<_> = pending_steps.difference(&paid).cloned().collect();
+        if pending_steps.is_empty() {
             return txns.marked(&piece, &handled.partitions);
         }
-        for debt in debts {
-            if !pay(&txns, &piece, epoch, &debt, &mut peer).await {
+        for pending_step in pending_steps {
+            if !pay(&txns, &piece, epoch, &pending_step, &mut peer).await {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 break;
             }
-            paid.insert(debt);
+            paid.insert(pending_step);
         }
     }
 }
@@ -55,14 +56,14 @@ async fn pay(
     txns: &Transactions,
     piece: &Piece,
     coordinator_epoch: i32,
-    debt: &Debt,
+    pending_step: &PendingStep,
     peer: &mut Option<PeerClient>,
 ) -> bool {
-    let (topic_id, last_epoch) = match debt {
-        Debt::Write(partition) => {
+    let (topic_id, last_epoch) = match pending_step {
+        PendingStep::Write(partition) => {
             return write(txns, piece, coordinator_epoch, partition, peer).await;
         }
-        Debt::Keep { topic_id, last_epoch } => (*topic_id, *last_epoch),
+        PendingStep::Keep { topic_id, last_epoch } => (*topic_id, *last_epoch),
     };
     let markers = &piece.markers;
     let marker = KeptMarker {
@@ -111,5 +112,5 @@ pub(super) async fn write(
         return false;
     };
     let mut results = response.markers.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions);
-    results.next().is_some_and(|p| MarkerAnswer::of(p.error_code) != MarkerAnswer::Again)
+    results.next().is_some_and(|p| MarkerResult::of(p.error_code) != MarkerResult::Again)
 }

@@ -1,5 +1,5 @@
-//! The transactions that this broker coordinates: what their shards need of the shell, and what
-//! `markers_driver` asks of them. May wait.
+//! The transactions that this broker coordinates: what their shards need of the runtime, and what
+//! `markers_driver` needs of them. May wait.
 
 use std::sync::{
     Arc,
@@ -25,14 +25,14 @@ use crate::{
     coordinator::runtime::{
         calls::expect_reply,
         ports::ShardLog,
-        shell_driver::{Host, Shared, Shell},
+        shards_driver::{CoordinatorRuntime, Host, Shared},
     },
 };
 
 /// The transactions this broker coordinates. A cheap handle; clones share everything.
-pub type Transactions = Shell<TxnHost>;
+pub type Transactions = CoordinatorRuntime<TxnHost>;
 
-/// What transactions need beside the shell.
+/// What transactions need beside the runtime.
 #[derive(Debug)]
 pub struct TxnHost {
     pub(super) broker: Arc<dyn TxnBroker>,
@@ -72,7 +72,7 @@ impl Host for TxnHost {
     }
 
     fn carry_out(
-        shell: &Shell<Self>,
+        coordinator: &CoordinatorRuntime<Self>,
         shared: &Shared<Self>,
         (partition, _): (PartitionId, i32),
         effect: TxnEffect,
@@ -80,14 +80,15 @@ impl Host for TxnHost {
         match effect {
             // The receiver is gone when the broker stops.
             TxnEffect::Mark(markers) => {
-                _ = shell.host().markers.send(Piece::new(partition, markers));
+                _ = coordinator.host().markers.send(Piece::new(partition, markers));
             }
             TxnEffect::WantProducerId => {
-                let (later, shared) = (shell.clone(), shared.clone());
-                shell.spawn(async move {
-                    let got = later.host().broker.producer_id().await;
-                    later
-                        .tell(partition, &shared, |shard, at, out| shard.producer_id(got, at, out));
+                let (later, shared) = (coordinator.clone(), shared.clone());
+                coordinator.spawn(async move {
+                    let received = later.host().broker.producer_id().await;
+                    later.notify(partition, &shared, |shard, at, out| {
+                        shard.producer_id(received, at, out)
+                    });
                 });
             }
             TxnEffect::Reply { .. } | TxnEffect::Append { .. } => {}
@@ -123,9 +124,10 @@ impl Transactions {
             gate: SharedGate::default(),
         };
 
-        let shell = Shell::around(host, log, clock, partitions, load_buffer_bytes, |_, _| None);
-        shell.spawn(markers_driver::run(shell.clone(), pieces));
-        shell
+        let coordinator =
+            Self::around(host, log, clock, partitions, load_buffer_bytes, |_, _| None);
+        coordinator.spawn(markers_driver::run(coordinator.clone(), pieces));
+        coordinator
     }
 
     /// The finalized level of `transaction.version`: how the log is written, and how transactions are
@@ -134,7 +136,7 @@ impl Transactions {
         self.host().transaction_version.store(level, Ordering::Release);
     }
 
-    /// The elections that follow are told by the metadata record at offset `as_of`, or one before
+    /// The elections that follow come from the metadata record at offset `as_of`, or one before
     /// it.
     pub fn elections_as_of(&self, as_of: Offset) {
         self.host().as_of.fetch_max(as_of, Ordering::AcqRel);
@@ -150,21 +152,21 @@ impl Transactions {
         if !call.id.is_empty() && !valid.contains(&call.timeout_ms) {
             return Err(ErrorCode::InvalidTransactionTimeout);
         }
-        expect_reply!(self.ask_for_id(TxnCall::Init(call)).await, TxnReply::Producer, Err)
+        expect_reply!(self.request_id(TxnCall::Init(call)).await, TxnReply::Producer, Err)
     }
 
-    /// AddPartitionsToTxn and AddOffsetsToTxn: what they answer for every partition.
+    /// AddPartitionsToTxn and AddOffsetsToTxn: their result for every partition.
     pub async fn add(&self, call: AddCall) -> ErrorCode {
-        expect_reply!(self.ask_for_id(TxnCall::Add(call)).await, TxnReply::Added, |error| error)
+        expect_reply!(self.request_id(TxnCall::Add(call)).await, TxnReply::Added, |error| error)
     }
 
-    /// AddPartitionsToTxn that only asks which partitions are in the transaction.
+    /// AddPartitionsToTxn that only verifies which partitions are in the transaction.
     ///
     /// # Errors
     /// `InvalidRequest`, `InvalidProducerIdMapping`, `ProducerFenced`, `ConcurrentTransactions`,
     /// `NotCoordinator`, `CoordinatorLoadInProgress`.
     pub async fn verify(&self, call: AddCall) -> Result<Vec<(TopicPartition, bool)>, ErrorCode> {
-        expect_reply!(self.ask_for_id(TxnCall::Verify(call)).await, TxnReply::Verified, Err)
+        expect_reply!(self.request_id(TxnCall::Verify(call)).await, TxnReply::Verified, Err)
     }
 
     /// EndTxn: what the producer goes on as.
@@ -174,14 +176,14 @@ impl Transactions {
     /// `InvalidTxnState`, `NotCoordinator`, `CoordinatorLoadInProgress`, `CoordinatorNotAvailable`.
     pub async fn end(&self, call: EndCall) -> Result<Producer, ErrorCode> {
         let _passed = if call.commit { Some(self.pass_gate().await) } else { None };
-        expect_reply!(self.ask_for_id(TxnCall::End(call)).await, TxnReply::Producer, Err)
+        expect_reply!(self.request_id(TxnCall::End(call)).await, TxnReply::Producer, Err)
     }
 
-    async fn ask_for_id(&self, call: TxnCall) -> Result<TxnReply, ErrorCode> {
+    async fn request_id(&self, call: TxnCall) -> Result<TxnReply, ErrorCode> {
         if call.id().is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        self.ask(self.partition_of(call.id()), call).await
+        self.call(self.partition_of(call.id()), call).await
     }
 
     /// One transactional id in full.
@@ -220,7 +222,7 @@ impl Transactions {
     pub(super) fn marked(&self, piece: &Piece, partitions: &[TopicPartition]) {
         let Ok(shared) = self.slot(piece.partition) else { return };
         let (id, run) = (&piece.markers.id, piece.markers.run);
-        self.tell(piece.partition, &shared, |shard, at, out| {
+        self.notify(piece.partition, &shared, |shard, at, out| {
             shard.marked(id, run, partitions, at, out);
         });
     }

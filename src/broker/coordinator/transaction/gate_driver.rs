@@ -16,11 +16,11 @@ pub(super) struct SharedGate {
     gate: blocking::Mutex<Gate>,
     /// Commits that have passed and have no response yet. Their shards may not know of them. It
     /// rises only under the lock of `gate`.
-    unanswered: AtomicUsize,
+    in_flight: AtomicUsize,
     opened: Notify,
 }
 
-/// Counts a commit as unanswered while it lives.
+/// Counts a commit as in flight while it lives.
 pub(super) struct Passed<'a>(&'a AtomicUsize);
 
 impl Drop for Passed<'_> {
@@ -38,8 +38,8 @@ impl Transactions {
             let until = {
                 let mut gate = shared.gate.lock();
                 let Err(until) = gate.pass(now) else {
-                    shared.unanswered.fetch_add(1, Ordering::SeqCst);
-                    return Passed(&shared.unanswered);
+                    shared.in_flight.fetch_add(1, Ordering::SeqCst);
+                    return Passed(&shared.in_flight);
                 };
                 until
             };
@@ -58,15 +58,15 @@ impl Transactions {
     }
 
     pub(crate) fn commits(&self) -> Commits {
-        // Before the shards, into which an unanswered commit may move meanwhile.
+        // Before the shards, into which an in-flight commit may move meanwhile.
         let shared = &self.host().gate;
-        let (passed, unanswered) = {
+        let (passed, in_flight) = {
             let gate = shared.gate.lock();
-            (gate.passed(), shared.unanswered.load(Ordering::SeqCst))
+            (gate.passed(), shared.in_flight.load(Ordering::SeqCst))
         };
 
         let in_shards = self.look(TxnShard::committing_since).into_iter().flatten().min();
-        let busy_since = in_shards.or_else(|| (unanswered > 0).then(|| self.at().now.mono));
+        let busy_since = in_shards.or_else(|| (in_flight > 0).then(|| self.at().now.mono));
         Commits { passed, busy_since }
     }
 }

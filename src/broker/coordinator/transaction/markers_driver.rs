@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    calls::{MarkerAnswer, Markers},
+    calls::{MarkerResult, Markers},
     deleted::Handled,
     deleted_driver::finish,
     driver::Transactions,
@@ -197,13 +197,13 @@ async fn send(txns: Transactions, node: NodeId, mut pieces: mpsc::UnboundedRecei
         correlation_id += 1;
         let markers = wanted.iter().map(|(piece, epoch)| marker(piece, *epoch)).collect();
         let request = WriteTxnMarkersRequest { markers };
-        let answer = tokio::select! {
-            answer = call(&txns, &mut peer, &host, port, correlation_id, &request) => answer,
+        let reply = tokio::select! {
+            reply = call(&txns, &mut peer, &host, port, correlation_id, &request) => reply,
             _ = stopped.changed() => return,
         };
         let pieces = wanted.into_iter().map(|(piece, _)| piece);
-        match answer {
-            Ok(answer) => settle(&txns, pieces, &answer),
+        match reply {
+            Ok(reply) => settle(&txns, pieces, &reply),
             Err(error) => {
                 peer = None;
                 tracing::debug!(node = node.0, %error, "Failed to send transaction markers");
@@ -236,8 +236,8 @@ pub(super) async fn call(
             peer.insert(PeerClient::connect(host, port, &config).await?)
         }
     };
-    let answer = client.call(frame).await?;
-    Ok(decode_response(&answer, VERSION)?.1)
+    let reply = client.call(frame).await?;
+    Ok(decode_response(&reply, VERSION)?.1)
 }
 
 pub(super) fn marker(piece: &Piece, coordinator_epoch: i32) -> WritableTxnMarker {
@@ -265,10 +265,10 @@ pub(super) fn marker(piece: &Piece, coordinator_epoch: i32) -> WritableTxnMarker
 fn settle(
     txns: &Transactions,
     pieces: impl Iterator<Item = Piece>,
-    answer: &WriteTxnMarkersResponse,
+    reply: &WriteTxnMarkersResponse,
 ) {
     let mut codes: BTreeMap<(i64, &str, i32), ErrorCode> = BTreeMap::new();
-    for marker in &answer.markers {
+    for marker in &reply.markers {
         for topic in &marker.topics {
             for p in &topic.partitions {
                 let key = (marker.producer_id, topic.name.as_str(), p.partition_index);
@@ -280,11 +280,11 @@ fn settle(
         let (mut done, mut again, mut fenced) = (Vec::new(), BTreeSet::new(), None);
         for partition in &piece.markers.partitions {
             let key = (piece.markers.producer.id, &*partition.0, partition.1);
-            // A leader that says nothing of a partition is asked again.
+            // A partition missing from the response is retried.
             let code = codes.get(&key).copied().unwrap_or(ErrorCode::UnknownServerError);
-            match MarkerAnswer::of(code) {
-                MarkerAnswer::Done => done.push(partition.clone()),
-                MarkerAnswer::Again => {
+            match MarkerResult::of(code) {
+                MarkerResult::Done => done.push(partition.clone()),
+                MarkerResult::Again => {
                     let (id, error) = (&*piece.markers.id, code.name());
                     let (topic, number) = (&*partition.0, partition.1);
                     match code.is_retriable() {
@@ -305,7 +305,7 @@ fn settle(
                     }
                     again.insert(partition.clone());
                 }
-                MarkerAnswer::Fenced => fenced = Some((partition.clone(), code)),
+                MarkerResult::Fenced => fenced = Some((partition.clone(), code)),
             }
         }
         if !done.is_empty() {

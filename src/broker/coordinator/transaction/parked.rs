@@ -1,10 +1,10 @@
 //! Calls that wait for something of the same transactional id to end: the first partition of a
 //! transaction is mostly added within a millisecond of the end of the one before, whose markers are
-//! on their way then. Kafka answers CONCURRENT_TRANSACTIONS, and clients rest for 20 to 100
-//! milliseconds before they ask again; here they are answered when the end is written. Synchronous.
+//! on their way then. Kafka returns CONCURRENT_TRANSACTIONS, and clients rest for 20 to 100
+//! milliseconds before they retry; here they get a reply when the end is written. Synchronous.
 //!
 //! The time counts from when the id became busy, not from the call: where a transaction cannot end
-//! (a partition has no leader), a client that asks again and again is not delayed each time.
+//! (a partition has no leader), a client that keeps retrying is not delayed each time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use super::calls::TxnCall;
 use crate::{base::Mono, coordinator::runtime::calls::Token};
 
 /// Calls wait until this long after their id became busy, in milliseconds.
-const PATIENCE_MS: i64 = 100;
+const TIMEOUT_MS: i64 = 100;
 /// Calls that may wait for one id.
 const CALLS_MAX: usize = 16;
 
@@ -31,10 +31,10 @@ pub(super) struct Parked {
 }
 
 impl Parked {
-    /// Keeps a call for an id that has been busy since `since`. Gives it back if it has to be
-    /// answered as things stand.
+    /// Keeps a call for an id that has been busy since `since`. Gives it back if it needs a
+    /// reply from the current state.
     pub(crate) fn park(&mut self, call: Call, since: Mono, now: Mono) -> Option<Call> {
-        let until = since.after_ms(PATIENCE_MS);
+        let until = since.after_ms(TIMEOUT_MS);
         if now >= until {
             return Some(call);
         }
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn an_id_that_stays_busy_keeps_nobody_waiting_again() {
         let (mut parked, since) = (Parked::default(), Mono(0));
-        let late = since.after_ms(PATIENCE_MS);
+        let late = since.after_ms(TIMEOUT_MS);
         assert!(parked.park(call(1, "a"), since, late).is_some());
         for token in 0..CALLS_MAX as Token {
             assert!(parked.park(call(token, "a"), since, since).is_none());

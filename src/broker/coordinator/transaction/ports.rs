@@ -1,4 +1,4 @@
-//! What transactions ask of the rest of the broker, beside their log: producer ids, and
+//! What transactions need of the rest of the broker, beside their log: producer ids, and
 //! where partitions are led. The broker implements them over its image and its way to
 //! the controller.
 

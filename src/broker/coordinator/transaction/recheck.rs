@@ -108,7 +108,7 @@ impl Rechecks {
     }
 
     /// Whether `id` is repeating a decision that is followed by more than its own completion. Its
-    /// state may then have an old producer epoch, and must not answer any call.
+    /// state may then have an old producer epoch, and must not serve any call.
     pub(super) fn is_superseded(&self, id: &str) -> bool {
         let is_last = |states: &VecDeque<_>| states.len() == 2 && is_complete(&states[1]);
         self.states.get(id).is_some_and(|states| !is_last(states))

@@ -11,8 +11,8 @@ use super::{
 use crate::base::ErrorCode;
 
 impl Transactions {
-    /// Whether the producer of `id` must not write yet. A partition with an open transaction asks no
-    /// coordinator, and a skipped marker would then decide the new records too.
+    /// Whether the producer of `id` must not write yet. A partition with an open transaction calls
+    /// no coordinator, and a skipped marker would then decide the new records too.
     pub(crate) fn holds_writes(&self, id: &str) -> bool {
         if self.host().settings.takeover_ms.is_none() || self.has_several_brokers() {
             return false;

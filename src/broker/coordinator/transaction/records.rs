@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 
-pub use crate::coordinator::runtime::codec::RecordError;
+pub(crate) use crate::coordinator::runtime::codec::RecordError;
 use crate::{
     base::{ErrorCode, PartitionId},
     coordinator::runtime::codec::{Reader, Writer, fill},
@@ -21,9 +21,9 @@ const KEY: i16 = 0;
 /// The first flexible value version, and the newest (KIP-890).
 const FLEXIBLE: i16 = 1;
 /// What stands where there is no producer id.
-pub const NO_PRODUCER_ID: i64 = -1;
+pub(crate) const NO_PRODUCER_ID: i64 = -1;
 /// What stands where there is no producer epoch.
-pub const NO_PRODUCER_EPOCH: i16 = -1;
+pub(crate) const NO_PRODUCER_EPOCH: i16 = -1;
 
 /// A partition of a topic.
 pub type TopicPartition = (Arc<str>, PartitionId);
@@ -70,7 +70,7 @@ impl TxnState {
 
     /// Whether the end is decided and markers are being written.
     #[must_use]
-    pub const fn is_prepared(self) -> bool {
+    pub(crate) const fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
@@ -166,7 +166,7 @@ impl TxnRecord {
 
     /// Bytes of the record, about.
     #[must_use]
-    pub fn len_about(&self) -> usize {
+    pub(crate) fn len_about(&self) -> usize {
         let partitions = self.value.as_ref().map_or(0, |v| v.partitions.len());
         self.id.len() + 80 + partitions * 16
     }

@@ -18,9 +18,9 @@ pub struct TxnSettings {
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`: time between two looks for ids
     /// that have expired.
     pub expire_interval_ms: i64,
-    /// `transaction.state.log.load.buffer.size`: bytes asked for in one read while a shard loads.
+    /// `transaction.state.log.load.buffer.size`: bytes requested per read while a shard loads.
     pub load_buffer_bytes: usize,
-    /// `transaction.state.log.num.partitions`, until the topic exists and tells its own count.
+    /// `transaction.state.log.num.partitions`, until the topic exists and has its own count.
     pub partitions: i32,
     /// `request.timeout.ms`: how long a leader may take to write markers.
     pub request_timeout_ms: i64,

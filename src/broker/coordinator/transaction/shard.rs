@@ -2,9 +2,9 @@
 //! Synchronous.
 //!
 //! What a call decides is appended; once the high watermark passes it, it is taken into the state,
-//! told to the caller, and, if it ends a transaction, carried to the partitions as markers. Until
-//! then the id is busy. An append that the log refuses changes nothing. An append whose high
-//! watermark does not come in time is answered with an error, and the id stays busy: what is in the
+//! returned to the caller, and, if it ends a transaction, carried to the partitions as markers.
+//! Until then the id is busy. An append that the log rejects changes nothing. An append whose high
+//! watermark does not come in time completes with an error, and the id stays busy: what is in the
 //! log may yet be committed. A shard is loaded only up to a committed end of the log, so that no
 //! marker is written for a decision that could be lost.
 
@@ -52,13 +52,13 @@ pub struct TxnShard {
     next_run: u64,
     /// Written, above the high watermark; ascending by the offset of the last record.
     written: VecDeque<(Offset, Vec<Id>)>,
-    /// Callers to be told that it takes too long, by when.
+    /// Callers to time out, by deadline.
     late: BTreeSet<(Mono, Id)>,
-    /// Ends of transactions that the log refused, by when to try again.
+    /// Ends of transactions that the log rejected, by when to try again.
     again: BTreeSet<(Mono, Id)>,
     /// A fresh producer id that is not used yet.
     fresh: Option<i64>,
-    /// Whether one is asked for.
+    /// Whether one is requested.
     wants_fresh: bool,
     /// Calls that cannot be decided without one.
     waiting: VecDeque<(Token, TxnCall)>,
@@ -125,7 +125,7 @@ impl TxnShard {
     // Calls.
 
     fn with(&self, id: &Id, decide: impl FnOnce(&Txn) -> Decision) -> Decision {
-        let unknown = Decision::Answer(ErrorCode::InvalidProducerIdMapping);
+        let unknown = Decision::Respond(ErrorCode::InvalidProducerIdMapping);
         self.txns.get(id).map_or(unknown, decide)
     }
 
@@ -143,8 +143,8 @@ impl TxnShard {
         txn.verify(call)
     }
 
-    /// The reply to a call that changes nothing. A repeated EndTxn is told what the first one was.
-    fn answer(&self, call: &TxnCall, error: ErrorCode) -> TxnReply {
+    /// The reply to a call that changes nothing. A repeated EndTxn gets the first one's outcome.
+    fn reply_for(&self, call: &TxnCall, error: ErrorCode) -> TxnReply {
         match call {
             TxnCall::End(EndCall { id, .. }) if error == ErrorCode::None => {
                 let producer = self.txns.get(id).map(Txn::producer);
@@ -163,11 +163,16 @@ impl TxnShard {
     }
 
     /// What came of a [`TxnEffect::WantProducerId`].
-    pub fn producer_id(&mut self, got: Result<i64, ErrorCode>, at: At, out: &mut Vec<TxnEffect>) {
+    pub fn producer_id(
+        &mut self,
+        actual: Result<i64, ErrorCode>,
+        at: At,
+        out: &mut Vec<TxnEffect>,
+    ) {
         self.wants_fresh = false;
         let waiting = std::mem::take(&mut self.waiting);
         let overdue = std::mem::take(&mut self.overdue);
-        match got {
+        match actual {
             Ok(id) => {
                 self.fresh = Some(id);
                 if overdue {
@@ -226,7 +231,7 @@ impl TxnShard {
         out.push(TxnEffect::Append { ticket, records });
     }
 
-    /// The log refused the next state of `id`: it stays as it is.
+    /// The log rejected the next state of `id`: it stays as it is.
     fn not_written(&mut self, id: &Id, error: ErrorCode, at: At, out: &mut Vec<TxnEffect>) {
         let Some(txn) = self.txns.get_mut(id) else { return };
         let Some(pending) = txn.pending.take() else { return };
@@ -278,7 +283,7 @@ impl TxnShard {
         self.go_on(id, at, out);
     }
 
-    fn tell_late(&mut self, until: Mono, error: ErrorCode, out: &mut Vec<TxnEffect>) {
+    fn expire_waiters(&mut self, until: Mono, error: ErrorCode, out: &mut Vec<TxnEffect>) {
         while self.late.first().is_some_and(|(at, _)| *at <= until) {
             let Some((_, id)) = self.late.pop_first() else { return };
             let pending = self.txns.get_mut(&id).and_then(|t| t.pending.as_mut());
@@ -372,7 +377,7 @@ impl TxnShard {
                     self.overdue = true;
                     self.want_producer_id(out);
                 }
-                Decision::Answer(_) => {}
+                Decision::Respond(_) => {}
             }
         }
     }
@@ -467,7 +472,7 @@ impl Machine for TxnShard {
                 self.waiting.push_back((token, call));
                 self.want_producer_id(out);
             }
-            Decision::Answer(ErrorCode::ConcurrentTransactions)
+            Decision::Respond(ErrorCode::ConcurrentTransactions)
                 if matches!(call, TxnCall::Add(_)) =>
             {
                 let since = self.txns.get(call.id()).map_or(Mono(0), |txn| txn.busy_since);
@@ -475,15 +480,15 @@ impl Machine for TxnShard {
                     refuse(token, &call, ErrorCode::ConcurrentTransactions, out);
                 }
             }
-            Decision::Answer(error) => {
-                let reply = self.answer(&call, error);
+            Decision::Respond(error) => {
+                let reply = self.reply_for(&call, error);
                 out.push(TxnEffect::Reply { token, reply });
             }
             Decision::Write(next) => {
                 self.use_up(&next);
                 let reply = match &call {
                     TxnCall::Init(_) if next.state == TxnState::PrepareAbort => {
-                        // The open transaction is being aborted; then the client asks again.
+                        // The open transaction is being aborted; then the client retries.
                         TxnReply::Producer(Err(ErrorCode::ConcurrentTransactions))
                     }
                     TxnCall::Init(_) | TxnCall::End(_) => {
@@ -542,7 +547,7 @@ impl Machine for TxnShard {
     }
 
     fn commit_lost(&mut self, error: ErrorCode, _at: At, out: &mut Vec<TxnEffect>) {
-        self.tell_late(Mono::NEVER, error, out);
+        self.expire_waiters(Mono::NEVER, error, out);
     }
 
     fn first_uncommitted(&self) -> Option<Offset> {
@@ -557,7 +562,7 @@ impl Machine for TxnShard {
 
     fn on_deadline(&mut self, at: At, out: &mut Vec<TxnEffect>) {
         let now = at.now.mono;
-        self.tell_late(now, ErrorCode::RequestTimedOut, out);
+        self.expire_waiters(now, ErrorCode::RequestTimedOut, out);
         for (token, call) in self.parked.overdue(now) {
             refuse(token, &call, ErrorCode::ConcurrentTransactions, out);
         }

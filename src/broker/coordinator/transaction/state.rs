@@ -41,24 +41,24 @@ pub(super) struct Txn {
 pub(crate) struct Pending {
     /// `None`: the id is being forgotten.
     pub(crate) next: Option<TxnValue>,
-    /// Who waits for it, and for what answer.
+    /// Who waits for it, and for what reply.
     pub(crate) waiter: Option<(Token, TxnReply)>,
-    /// When the waiter is told that it takes too long.
+    /// When the waiter times out.
     pub(crate) deadline: Mono,
 }
 
 /// What a call comes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// It is answered as things stand; `None` is success without a write.
-    Answer(ErrorCode),
+    /// Reply from the current state; `None` is success without a write.
+    Respond(ErrorCode),
     /// This state is to be written.
     Write(TxnValue),
     /// It can be decided once there is a fresh producer id.
     NeedsProducerId,
 }
 
-use Decision::{Answer, NeedsProducerId, Write};
+use Decision::{NeedsProducerId, Respond, Write};
 
 impl Txn {
     pub(crate) const fn new(value: TxnValue) -> Self {
@@ -88,7 +88,7 @@ impl Txn {
     }
 
     /// Whether something is under way that must end before anything else begins: a write, or the
-    /// markers of a decision. Whoever asks meanwhile asks again.
+    /// markers of a decision. Callers meanwhile must retry.
     pub(super) const fn is_busy(&self) -> bool {
         self.pending.is_some() || self.value.state.is_prepared()
     }
@@ -121,13 +121,13 @@ impl Txn {
     }
 
     /// InitProducerId: a new epoch, or a new producer id when the epochs are exhausted. A
-    /// transaction that is open is aborted first; the client asks again.
+    /// transaction that is open is aborted first; the client retries.
     pub(crate) fn init(&self, call: &InitCall, fresh: Option<i64>, at: At) -> Decision {
         if self.is_busy() {
-            return Answer(ErrorCode::ConcurrentTransactions);
+            return Respond(ErrorCode::ConcurrentTransactions);
         }
         if call.expected.is_some_and(|expected| !self.may_go_on(expected)) {
-            return Answer(ErrorCode::ProducerFenced);
+            return Respond(ErrorCode::ProducerFenced);
         }
         match self.value.state {
             TxnState::Ongoing => self.fence(fresh, at),
@@ -136,7 +136,7 @@ impl Txn {
     }
 
     /// Whether a producer that says what it is may be given a new epoch. One that names the id
-    /// before this one with its last epoch asks again for what it was not told (KIP-360).
+    /// before this one with its last epoch is retrying after a lost response (KIP-360).
     const fn may_go_on(&self, expected: Producer) -> bool {
         self.value.producer_epoch == NO_PRODUCER_EPOCH
             || expected.id == self.value.producer_id
@@ -153,7 +153,7 @@ impl Txn {
             start_ms: -1,
             ..self.next(TxnState::Empty, at)
         };
-        let told = call.expected.is_some();
+        let has_expected = call.expected.is_some();
         if self.is_exhausted() && current {
             let Some(id) = fresh else { return NeedsProducerId };
             next.producer_id = id;
@@ -161,16 +161,16 @@ impl Txn {
         } else if current || first {
             next.producer_epoch = v.producer_epoch.saturating_add(1);
         } else if call.expected.is_some_and(|e| e.epoch == v.last_producer_epoch) {
-            // It was done; the answer was lost.
+            // It was done; the reply was lost.
             return Write(next);
         } else {
-            return Answer(ErrorCode::ProducerFenced);
+            return Respond(ErrorCode::ProducerFenced);
         }
-        next.last_producer_epoch = if told { v.producer_epoch } else { NO_PRODUCER_EPOCH };
+        next.last_producer_epoch = if has_expected { v.producer_epoch } else { NO_PRODUCER_EPOCH };
         Write(next)
     }
 
-    /// The abort of an open transaction that its producer did not ask for, under an epoch that
+    /// The abort of an open transaction that its producer did not request, under an epoch that
     /// nobody is given.
     pub(crate) fn fence(&self, fresh: Option<i64>, at: At) -> Decision {
         if at.transaction_version >= EPOCH_PER_TRANSACTION {
@@ -231,14 +231,14 @@ impl Txn {
     /// AddPartitionsToTxn: begins a transaction or widens it.
     pub(crate) fn add(&self, call: &AddCall, at: At) -> Decision {
         if self.is_busy() {
-            return Answer(ErrorCode::ConcurrentTransactions);
+            return Respond(ErrorCode::ConcurrentTransactions);
         }
         if let Err(error) = self.accept(call.producer) {
-            return Answer(error);
+            return Respond(error);
         }
         let ongoing = self.value.state == TxnState::Ongoing;
         if ongoing && call.partitions.is_subset(&self.value.partitions) {
-            return Answer(ErrorCode::None);
+            return Respond(ErrorCode::None);
         }
         let mut next = self.next(TxnState::Ongoing, at);
         next.partitions.extend(call.partitions.iter().cloned());
@@ -281,19 +281,19 @@ impl Txn {
     fn end_in_same_epoch(&self, call: &EndCall, at: At) -> Decision {
         let v = &self.value;
         if call.producer.id != v.producer_id {
-            return Answer(ErrorCode::InvalidProducerIdMapping);
+            return Respond(ErrorCode::InvalidProducerIdMapping);
         }
         if call.producer.epoch != v.producer_epoch {
-            return Answer(ErrorCode::ProducerFenced);
+            return Respond(ErrorCode::ProducerFenced);
         }
         if self.is_busy() {
-            return Answer(ErrorCode::ConcurrentTransactions);
+            return Respond(ErrorCode::ConcurrentTransactions);
         }
         match v.state {
             TxnState::Ongoing => self.prepare(prepared(call.commit), 0, None, at),
-            TxnState::CompleteCommit if call.commit => Answer(ErrorCode::None),
-            TxnState::CompleteAbort if !call.commit => Answer(ErrorCode::None),
-            _ => Answer(ErrorCode::InvalidTxnState),
+            TxnState::CompleteCommit if call.commit => Respond(ErrorCode::None),
+            TxnState::CompleteAbort if !call.commit => Respond(ErrorCode::None),
+            _ => Respond(ErrorCode::InvalidTxnState),
         }
     }
 
@@ -302,27 +302,27 @@ impl Txn {
     fn end_with_new_epoch(&self, call: &EndCall, fresh: Option<i64>, at: At) -> Decision {
         let v = &self.value;
         if self.is_busy() {
-            return Answer(ErrorCode::ConcurrentTransactions);
+            return Respond(ErrorCode::ConcurrentTransactions);
         }
         let Producer { id, epoch } = call.producer;
         let rotated = id == v.previous_producer_id && epoch == EPOCH_LAST && v.producer_epoch == 0;
         if id != v.producer_id && !rotated {
-            return Answer(ErrorCode::InvalidProducerIdMapping);
+            return Respond(ErrorCode::InvalidProducerIdMapping);
         }
         let bumped = epoch.checked_add(1) == Some(v.producer_epoch);
         let current = epoch == v.producer_epoch;
         let at_rest = matches!(v.state, TxnState::CompleteCommit | TxnState::CompleteAbort);
         let again = bumped || rotated;
         if !(current || (at_rest && again)) {
-            return Answer(ErrorCode::ProducerFenced);
+            return Respond(ErrorCode::ProducerFenced);
         }
         match v.state {
             TxnState::Ongoing => {
                 self.prepare(prepared(call.commit), call.client_version, fresh, at)
             }
-            TxnState::CompleteCommit if again && call.commit => Answer(ErrorCode::None),
-            TxnState::CompleteAbort if again && !call.commit => Answer(ErrorCode::None),
-            _ if again || call.commit => Answer(ErrorCode::InvalidTxnState),
+            TxnState::CompleteCommit if again && call.commit => Respond(ErrorCode::None),
+            TxnState::CompleteAbort if again && !call.commit => Respond(ErrorCode::None),
+            _ if again || call.commit => Respond(ErrorCode::InvalidTxnState),
             _ => self.prepare(TxnState::PrepareAbort, call.client_version, fresh, at),
         }
     }

@@ -150,9 +150,9 @@ impl ReplicaTable {
         for (key, old) in before {
             let revoked = target(old).filter(|dir| after.get(key).and_then(target) != Some(*dir));
             let Some((dir, slot)) = revoked.zip(self.by_id(key.0, key.1)) else { continue };
-            let said =
+            let assigned_dir =
                 image.topics().partition(key.0, key.1).and_then(|p| p.directory(self.node_id));
-            if said != Some(self.dirs()[dir].id)
+            if assigned_dir != Some(self.dirs()[dir].id)
                 && slot.target() == dir
                 && let Ok(mut partition) = slot.try_lock()
             {

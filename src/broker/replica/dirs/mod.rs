@@ -7,9 +7,9 @@ mod cancelled_driver;
 pub mod moves;
 pub mod moves_driver;
 mod reserve;
-mod shelves;
 pub mod space_driver;
 mod stalls;
+mod trash;
 mod wait_driver;
 
 use std::{
@@ -110,7 +110,7 @@ impl ReplicaTable {
 
     /// Whether that directory takes no new replicas.
     #[must_use]
-    pub fn is_cordoned(&self, dir: Uuid) -> bool {
+    pub(crate) fn is_cordoned(&self, dir: Uuid) -> bool {
         let cordoned = self.choice().cordoned.lock().unwrap_or_else(PoisonError::into_inner);
         cordoned.contains(&dir)
     }
@@ -119,17 +119,20 @@ impl ReplicaTable {
         self.dirs()[dir].log_dir.offline_reason().is_none()
     }
 
-    /// The directory for a replica that is not here: the one that the metadata says, else the one
-    /// that was wished for (AlterReplicaLogDirs), else the one with the fewest replicas. `None` where its log may lie in a directory that failed (a new,
-    /// empty one would be taken for it), or if all failed. `is_new`: it was never here.
+    /// The directory for a replica that is not here: the one that the metadata assigns, else the
+    /// one requested (AlterReplicaLogDirs), else the one with the fewest replicas. `None` where its
+    /// log may lie in a directory that failed (a new, empty one would be taken for it), or if all
+    /// failed. `is_new`: it was never here.
     pub(super) fn dir_for(
         &self,
-        said: Uuid,
+        assigned_dir: Uuid,
         is_new: bool,
         preferred: Option<usize>,
     ) -> Option<usize> {
         let all = 0..self.dirs().len();
-        if let Some(dir) = all.clone().find(|d| self.dirs()[*d].id == said && self.online(*d)) {
+        if let Some(dir) =
+            all.clone().find(|d| self.dirs()[*d].id == assigned_dir && self.online(*d))
+        {
             return Some(dir);
         }
         let complete = !self.choice().incomplete.load(Ordering::Relaxed)
@@ -159,23 +162,26 @@ impl ReplicaTable {
         let mine = changed.filter_map(|d| Some((d.topic_id, d.partition, d.new?)));
         let mut elsewhere = Vec::new();
         for (topic_id, partition, p) in mine {
-            let Some(said) = p.directory(self.node_id) else { continue };
+            let Some(assigned_dir) = p.directory(self.node_id) else { continue };
             let Some(slot) = self.by_id(topic_id, partition) else { continue };
             let dir = self.dirs()[slot.dir()].id;
             // The end of a stall checks again.
             let Ok(state) = slot.try_lock() else { continue };
-            let moves_there = state.future().is_some_and(|f| self.dirs()[f.dir].id == said);
-            if dir != said && !moves_there {
+            let moves_there = state.future().is_some_and(|f| self.dirs()[f.dir].id == assigned_dir);
+            if dir != assigned_dir && !moves_there {
                 let whole = state.log.is_on_disk();
                 drop(state);
-                elsewhere.push((said, slot, Misplaced { topic_id, partition, dir, whole }));
+                elsewhere.push((assigned_dir, slot, Misplaced { topic_id, partition, dir, whole }));
             }
         }
-        let renamed: BTreeSet<Uuid> =
-            elsewhere.iter().filter(|(.., m)| m.whole).map(|(said, ..)| *said).collect();
+        let renamed: BTreeSet<Uuid> = elsewhere
+            .iter()
+            .filter(|(.., m)| m.whole)
+            .map(|(assigned_dir, ..)| *assigned_dir)
+            .collect();
         let lost = self.choice().lost.lock().unwrap_or_else(PoisonError::into_inner);
-        let judged = elsewhere.into_iter().map(|(said, slot, m)| Misplaced {
-            whole: m.whole || (renamed.contains(&said) && !lost.contains(&slot.id())),
+        let judged = elsewhere.into_iter().map(|(assigned_dir, slot, m)| Misplaced {
+            whole: m.whole || (renamed.contains(&assigned_dir) && !lost.contains(&slot.id())),
             ..m
         });
         judged.collect()

@@ -121,11 +121,11 @@ pub(super) enum Missing {
     },
 }
 
-/// What moves, and what is asked for while it does.
+/// What moves, and what is requested while it does.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Moves {
     moving: Mutex<BTreeSet<Key>>,
-    /// Replicas that stay where they are although the controller was told else.
+    /// Replicas that stay where they are although another directory was reported to the controller.
     reverted: Mutex<Vec<Misplaced>>,
     /// Future replicas that wait for the read-back of the current one.
     pub(super) cancelled: Mutex<Vec<Cancelled>>,
@@ -141,7 +141,7 @@ pub(in crate::replica) struct Moves {
     waker: AtomicWaker,
 }
 
-fn held<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+fn locked<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
     lock.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -157,21 +157,21 @@ impl Moves {
 
     pub(in crate::replica) fn begin(&self, key: Key) {
         self.futures.begin(key);
-        held(&self.moving).insert(key);
+        locked(&self.moving).insert(key);
         self.waker.wake();
     }
 
     pub(in crate::replica) fn end(&self, key: Key) {
-        held(&self.moving).remove(&key);
+        locked(&self.moving).remove(&key);
         self.futures.end(key);
     }
 
     pub(in crate::replica) fn all(&self) -> Vec<Key> {
-        held(&self.moving).iter().copied().collect()
+        locked(&self.moving).iter().copied().collect()
     }
 
     pub(super) fn take_reverted(&self) -> Vec<Misplaced> {
-        std::mem::take(&mut *held(&self.reverted))
+        std::mem::take(&mut *locked(&self.reverted))
     }
 
     /// The cancelled moves whose read-back is to be started. Each comes with a reverted one.
@@ -179,17 +179,17 @@ impl Moves {
         let start = |copy: &mut Cancelled| {
             (!std::mem::replace(&mut copy.is_started, true)).then(|| copy.clone())
         };
-        held(&self.cancelled).iter_mut().filter_map(start).collect()
+        locked(&self.cancelled).iter_mut().filter_map(start).collect()
     }
 
     pub(super) fn poll_any(&self, cx: &mut std::task::Context<'_>) -> std::task::Poll<()> {
         self.waker.register(cx.waker());
-        let any = !held(&self.moving).is_empty() || !held(&self.reverted).is_empty();
+        let any = !locked(&self.moving).is_empty() || !locked(&self.reverted).is_empty();
         if any { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
     }
 
     pub(in crate::replica) fn take_preferred(&self, id: &TopicPartition) -> Option<usize> {
-        held(&self.preferred).remove(id)
+        locked(&self.preferred).remove(id)
     }
 }
 
@@ -201,7 +201,7 @@ impl Partition {
     }
 
     /// Brings `copy` in line with the log, as a follower with its leader's: cuts off what the log
-    /// does not have, follows its start. Tells what it lacks.
+    /// does not have, follows its start. Returns what it lacks.
     pub(super) fn align(&mut self, copy: &FutureReplica, now: Now) -> Result<Missing, LogError> {
         let mut log = copy.lock();
         log.set_config(Arc::clone(&self.settings.log));
@@ -264,7 +264,7 @@ impl Partition {
         if !whole {
             return Ok(None);
         }
-        let Some(proof) = held(&copy.read_back).advance(&mut log, READ_BACK_BYTES, now)? else {
+        let Some(proof) = locked(&copy.read_back).advance(&mut log, READ_BACK_BYTES, now)? else {
             return Ok(None);
         };
         log.close_files();
@@ -279,7 +279,7 @@ impl Partition {
         self.log.hold_tombstones(self.holds_tombstones);
         self.future = None;
         drop(log);
-        self.tell_flushed();
+        self.notify_flushed();
         self.advance(now.mono);
         Ok(Some(proof))
     }
@@ -293,7 +293,7 @@ impl ReplicaTable {
     /// `InvalidTopicException`: the topic's name is too long. `KafkaStorageError`: a directory is
     /// offline. `InvalidReplicaAssignment`: it takes no replicas. `ReplicaNotAvailable`: the
     /// partition is not here; it will be made there should it come.
-    pub fn alter_dir(
+    pub(crate) fn alter_dir(
         &self,
         topic: &str,
         partition: PartitionId,
@@ -302,7 +302,9 @@ impl ReplicaTable {
         let target = &self.dirs()[dir];
         let id = TopicPartition::new(topic, partition);
         let unique = self.entropy.uuid();
-        if crate::log::names::doomed_dir(&id, unique, crate::log::names::Fate::Future).len() > 255 {
+        if crate::log::names::doomed_dir(&id, unique, crate::log::names::LeftoverKind::Future).len()
+            > 255
+        {
             return Err(ErrorCode::InvalidTopicException);
         }
         if target.log_dir.offline_reason().is_some() || target.log_dir.is_stalled() {
@@ -312,7 +314,7 @@ impl ReplicaTable {
             return Err(ErrorCode::InvalidReplicaAssignment);
         }
         let Some(slot) = self.by_name(topic, partition) else {
-            let mut preferred = held(&self.moves.preferred);
+            let mut preferred = locked(&self.moves.preferred);
             if preferred.len() < PREFERRED_MAX {
                 preferred.insert(id, dir);
             }
@@ -378,7 +380,7 @@ impl ReplicaTable {
                 tracing::warn!(partition = %id, "Failed to rename the future replica: {e}");
             }
         });
-        held(&self.moves.cancelled).push(cancelled);
+        locked(&self.moves.cancelled).push(cancelled);
         if is_empty {
             self.settle_cancelled(|copy| copy.unique == unique, Some(Reason::NothingMoved));
         }
@@ -387,12 +389,12 @@ impl ReplicaTable {
         let dir = self.dirs()[slot.dir()].id;
         let stays =
             Misplaced { topic_id: slot.topic_id, partition: slot.partition, dir, whole: true };
-        held(&self.moves.reverted).push(stays);
+        locked(&self.moves.reverted).push(stays);
         self.moves.waker.wake();
         state.advance(now.mono);
     }
 
-    /// Copies what the copy of `slot` lacks, a part of it; tells how many bytes that were. If it
+    /// Copies what the copy of `slot` lacks, a part of it; returns how many bytes that were. If it
     /// `may_pause`, nothing is copied into the reserve of the disk.
     ///
     /// # Errors
@@ -462,7 +464,7 @@ impl ReplicaTable {
             return Ok(false);
         }
 
-        let has_more = held(&copy.read_back).advance(&mut log, READ_BACK_BYTES, now)?.is_none();
+        let has_more = locked(&copy.read_back).advance(&mut log, READ_BACK_BYTES, now)?.is_none();
         copy.is_reading_back.store(has_more, Ordering::Release);
         Ok(has_more)
     }
@@ -479,7 +481,7 @@ impl ReplicaTable {
         Ok(())
     }
 
-    /// Lets the copy of `slot` take its place if it has everything; tells whether it did.
+    /// Lets the copy of `slot` take its place if it has everything; returns whether it did.
     ///
     /// # Errors
     /// Of either log: the replica is where it was.

@@ -1,4 +1,4 @@
-//! Moves replicas between log directories: copies in parts, tells the controller once a copy has
+//! Moves replicas between log directories: copies in parts, notifies the controller once a copy has
 //! everything, and lets it take the replica's place when the controller knows
 //! (`ReplicaAlterLogDirsThread.scala`, KIP-858). One task for all, which moves up to
 //! `num.replica.alter.log.dirs.threads` replicas at once; without moves it sleeps.
@@ -18,27 +18,27 @@ use crate::{
     log::LogError,
     replica::{
         fetcher::plan::Key,
+        maintenance_driver::Work,
         table::{ReplicaTable, Slot},
-        upkeep_driver::Work,
     },
 };
 
 /// A look at moves that wait for records, or for the controller.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// A controller that has not taken the new directory over is told again after this.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+/// A controller that has not taken the new directory over is notified again after this.
+const NOTIFY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// In which directory a replica of this broker is, as the metadata has it.
-pub type Said = Arc<dyn Fn(Uuid, PartitionId) -> Option<Uuid> + Send + Sync>;
+pub type AssignedDirLookup = Arc<dyn Fn(Uuid, PartitionId) -> Option<Uuid> + Send + Sync>;
 
 struct Mover {
     table: Arc<ReplicaTable>,
-    said: Said,
+    assigned_dir: AssignedDirLookup,
     misplaced: mpsc::UnboundedSender<Vec<Misplaced>>,
     /// So many replicas are copied at once.
     at_once: usize,
-    /// When the controller was last told of a copy that has everything.
-    told: BTreeMap<Key, Instant>,
+    /// When the controller was last notified of a copy that has everything.
+    notified_at: BTreeMap<Key, Instant>,
 }
 
 /// What became of one look at a move.
@@ -48,24 +48,30 @@ enum Step {
     /// It waits.
     Waits,
     /// The copy has everything; the controller is to know that the replica is in this directory.
-    Tell(Uuid),
+    NotifyController(Uuid),
     /// It is given up.
     GivenUp,
     /// The replica is in its new place.
     Done,
 }
 
-/// Starts the task; it ends when `stop` turns true. `misplaced` takes what the controller is to be
-/// told; `at_once` is how many replicas are copied at the same time, at least one.
+/// Starts the task; it ends when `stop` turns true. `misplaced` takes the reports for the
+/// controller; `at_once` is how many replicas are copied at the same time, at least one.
 pub fn start(
     tasks: &mut JoinSet<()>,
     table: Arc<ReplicaTable>,
-    said: Said,
+    assigned_dir: AssignedDirLookup,
     misplaced: mpsc::UnboundedSender<Vec<Misplaced>>,
     at_once: usize,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mover = Mover { table, said, misplaced, at_once: at_once.max(1), told: BTreeMap::new() };
+    let mover = Mover {
+        table,
+        assigned_dir,
+        misplaced,
+        at_once: at_once.max(1),
+        notified_at: BTreeMap::new(),
+    };
     tasks.spawn(async move {
         tokio::select! {
             () = mover.run() => {}
@@ -79,7 +85,7 @@ impl Mover {
         let mut read_backs = JoinSet::new();
         loop {
             poll_fn(|cx| self.table.moves.poll_any(cx)).await;
-            self.tell(self.table.moves.take_reverted());
+            self.report(self.table.moves.take_reverted());
             while read_backs.try_join_next().is_some() {}
             for copy in self.table.moves.start_cancelled() {
                 read_backs.spawn(cancelled_driver::settle(Arc::clone(&self.table), copy));
@@ -106,14 +112,14 @@ impl Mover {
         }
     }
 
-    /// Tells the controller what it is to know, once in a while.
+    /// Notifies the controller, once in a while.
     fn note(&mut self, key: Key, step: &Step) {
         match *step {
             Step::Copied | Step::Waits => {}
-            Step::Tell(dir) => {
-                if self.told.get(&key).is_none_or(|at| at.elapsed() >= TELL_EVERY) {
-                    self.told.insert(key, Instant::now());
-                    self.tell(vec![Misplaced {
+            Step::NotifyController(dir) => {
+                if self.notified_at.get(&key).is_none_or(|at| at.elapsed() >= NOTIFY_INTERVAL) {
+                    self.notified_at.insert(key, Instant::now());
+                    self.report(vec![Misplaced {
                         topic_id: key.0,
                         partition: key.1,
                         dir,
@@ -122,7 +128,7 @@ impl Mover {
                 }
             }
             Step::GivenUp | Step::Done => {
-                self.told.remove(&key);
+                self.notified_at.remove(&key);
             }
         }
     }
@@ -134,7 +140,7 @@ impl Mover {
         };
         match self.try_step(key, &slot).await {
             Ok(step) => step,
-            // A full disk may get room.
+            // Space may be freed on a full disk.
             Err(e) if e.is_retriable() => {
                 tracing::warn!(partition = %slot.id(), "The replica move is delayed: {e}");
                 Step::Waits
@@ -161,7 +167,7 @@ impl Mover {
 
         // The copy is no longer optional once the controller names its directory.
         let target = self.table.dirs()[slot.target()].id;
-        let may_pause = !is_balanced && (self.said)(key.0, key.1) != Some(target);
+        let may_pause = !is_balanced && (self.assigned_dir)(key.0, key.1) != Some(target);
         let copied = self
             .work(slot, move |table, slot| table.copy_more(slot, may_pause, table.clock.now()))
             .await?;
@@ -176,15 +182,15 @@ impl Mover {
         if self.work(slot, |table, slot| table.read_back_more(slot, table.clock.now())).await? {
             return Ok(Step::Copied);
         }
-        if (self.said)(key.0, key.1) != Some(dir) {
-            return Ok(Step::Tell(dir));
+        if (self.assigned_dir)(key.0, key.1) != Some(dir) {
+            return Ok(Step::NotifyController(dir));
         }
         let done =
             self.work(slot, |table, slot| table.complete_move(slot, table.clock.now())).await?;
         Ok(if done { Step::Done } else { Step::Copied })
     }
 
-    fn tell(&self, misplaced: Vec<Misplaced>) {
+    fn report(&self, misplaced: Vec<Misplaced>) {
         if !misplaced.is_empty() {
             // Nobody takes them when the broker stops.
             let _ = self.misplaced.send(misplaced);

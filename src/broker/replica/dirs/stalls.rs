@@ -6,7 +6,7 @@ use crate::{base::ErrorCode, log::LogDir, replica::table::ReplicaTable};
 
 impl ReplicaTable {
     /// The directories that are not stalled, with their indexes.
-    pub fn responsive_dirs(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
+    pub(crate) fn responsive_dirs(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
         self.dirs().iter().map(|d| &d.log_dir).enumerate().filter(|(_, d)| !d.is_stalled())
     }
 

@@ -19,5 +19,5 @@ pub(super) enum End {
     #[error("failed to encode the request: {0}")]
     Unwritable(#[from] EncodeError),
     #[error("the leader returned {0:?}")]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }

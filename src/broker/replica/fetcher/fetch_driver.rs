@@ -26,20 +26,20 @@ use crate::{
 
 /// Fetchers that do not end by themselves in this time are cut off where they wait.
 const STOP_MAX: Duration = Duration::from_secs(5);
-/// An answer has `replica.fetch.response.max.bytes`, or one batch that is larger; buffers grow
+/// A response has `replica.fetch.response.max.bytes`, or one batch that is larger; buffers grow
 /// with what arrives.
-const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
+const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// The terms of replication from other brokers.
+/// The config for replication from other brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FetchTerms {
+pub struct FetcherConfig {
     /// `num.replica.fetchers`: tasks a leader.
     pub fetchers: usize,
     /// The listener between brokers.
     pub listener: String,
     /// How this broker comes in there.
     pub credentials: Credentials,
-    /// How much is asked for at once.
+    /// How much is requested at once.
     pub size: FetchSize,
     /// `replica.fetch.backoff.ms`: the longest pause after a failure.
     pub backoff: Duration,
@@ -51,14 +51,14 @@ pub struct FetchTerms {
     pub from_source: bool,
 }
 
-impl FetchTerms {
+impl FetcherConfig {
     pub(super) fn peer_config(&self) -> PeerConfig {
         PeerConfig {
             connect_timeout: self.socket_timeout,
             request_timeout: self.socket_timeout,
-            frame_bytes_max: ANSWER_BYTES_MAX,
+            frame_bytes_max: RESPONSE_BYTES_MAX,
             receive_buffer_bytes: self.receive_buffer_bytes,
-            memory: Arc::new(Memory::new(0, ANSWER_BYTES_MAX)),
+            memory: Arc::new(Memory::new(0, RESPONSE_BYTES_MAX)),
             credentials: self.credentials.clone(),
             ..PeerConfig::new()
         }
@@ -73,10 +73,10 @@ pub(super) struct Address {
     pub(super) broker_epoch: i64,
 }
 
-/// What a fetcher is told.
+/// A command to a fetcher.
 #[derive(Debug)]
 pub(super) enum Command {
-    /// Begin, or begin anew, with these.
+    /// Start or restart fetching these.
     Add(Vec<Key>),
     /// End with these.
     Remove(Vec<Key>),
@@ -98,7 +98,7 @@ struct Running {
 #[derive(Debug)]
 pub struct Fetchers {
     table: Arc<ReplicaTable>,
-    terms: Arc<FetchTerms>,
+    opts: Arc<FetcherConfig>,
     broker_epoch: watch::Receiver<i64>,
     lost: Arc<LostLeaders>,
     running: BTreeMap<Place, Running>,
@@ -107,17 +107,17 @@ pub struct Fetchers {
 }
 
 impl Fetchers {
-    /// None yet. `broker_epoch` tells this broker's own; `lost` is told of broken connections.
+    /// None yet. `broker_epoch` has this broker's own; `lost` is notified of broken connections.
     #[must_use]
     pub fn new(
         table: Arc<ReplicaTable>,
-        terms: FetchTerms,
+        opts: FetcherConfig,
         broker_epoch: watch::Receiver<i64>,
         lost: Arc<LostLeaders>,
     ) -> Self {
         Self {
             table,
-            terms: Arc::new(terms),
+            opts: Arc::new(opts),
             broker_epoch,
             lost,
             running: BTreeMap::new(),
@@ -132,14 +132,14 @@ impl Fetchers {
         self.places.len()
     }
 
-    /// Takes over what metadata changed: replicas that begin anew with a leader, or end (`None`),
+    /// Takes over what metadata changed: replicas that restart with a leader, or end (`None`),
     /// and where the brokers are. Call it after the replicas know their roles; it does not wait.
     /// Must be called within a runtime.
     pub fn update(&mut self, changes: impl IntoIterator<Item = Following>, brokers: &Brokers) {
         let (mut gone, mut come) = (BTreeMap::new(), BTreeMap::new());
         for Following { slot, leader, .. } in changes {
             let key = (slot.topic_id, slot.partition);
-            let number = || fetcher_of(&slot.topic, slot.partition, self.terms.fetchers);
+            let number = || fetcher_of(&slot.topic, slot.partition, self.opts.fetchers);
             let place = leader.map(|leader| (leader, number()));
             let before = match place {
                 Some(place) => self.places.insert(key, place),
@@ -164,9 +164,9 @@ impl Fetchers {
     }
 
     /// Takes over a changed `num.replica.fetchers`: each partition goes to the fetcher that is its
-    /// own then. What the one before is still told of it counts only if it fits the log's end.
+    /// own then. What the one before still receives for it counts only if it fits the log's end.
     pub fn resize(&mut self, fetchers: usize, brokers: &Brokers) {
-        Arc::make_mut(&mut self.terms).fetchers = fetchers;
+        Arc::make_mut(&mut self.opts).fetchers = fetchers;
         let moved = self.places.iter().filter_map(|(key, (leader, number))| {
             let slot = self.table.by_id(key.0, key.1)?;
             let moves = fetcher_of(&slot.topic, slot.partition, fetchers) != *number;
@@ -180,7 +180,7 @@ impl Fetchers {
     /// `num.replica.fetchers` as it holds.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.terms.fetchers
+        self.opts.fetchers
     }
 
     fn remove(&mut self, place: Place, keys: Vec<Key>) {
@@ -195,12 +195,12 @@ impl Fetchers {
         let address = self.address(place.0, brokers);
         let running = self.running.entry(place).or_insert_with(|| {
             let (commands, receiver) = mpsc::unbounded_channel();
-            let (table, terms) = (Arc::clone(&self.table), Arc::clone(&self.terms));
+            let (table, opts) = (Arc::clone(&self.table), Arc::clone(&self.opts));
             let shared = (self.broker_epoch.clone(), Arc::clone(&self.lost));
             let create = move |address, commands| {
                 Fetcher::new(
                     Arc::clone(&table),
-                    Arc::clone(&terms),
+                    Arc::clone(&opts),
                     shared.clone(),
                     place,
                     address,
@@ -215,10 +215,10 @@ impl Fetchers {
         let _ = running.commands.send(Command::Add(keys));
     }
 
-    /// Tells the fetchers of leaders that moved, restarted, or went.
+    /// Notifies the fetchers of leaders that moved, restarted, or went.
     fn readdress(&mut self, brokers: &Brokers) {
         for ((leader, _), running) in &mut self.running {
-            let address = address_of(*leader, brokers, &self.terms.listener);
+            let address = address_of(*leader, brokers, &self.opts.listener);
             if running.address != address {
                 running.address.clone_from(&address);
                 let _ = running.commands.send(Command::Address(address));
@@ -227,7 +227,7 @@ impl Fetchers {
     }
 
     fn address(&self, leader: NodeId, brokers: &Brokers) -> Option<Address> {
-        address_of(leader, brokers, &self.terms.listener)
+        address_of(leader, brokers, &self.opts.listener)
     }
 
     /// Ends all fetchers, each between two steps, and waits for that.

@@ -1,8 +1,8 @@
 //! One fetcher: a task that follows one leader for some of the partitions this broker follows
-//! (`ReplicaFetcherThread`). It asks, hands each answer to its partition, and asks again at once;
-//! a question waits at the leader until there is something to tell.
+//! (`ReplicaFetcherThread`). It fetches, hands each result to its partition, and repeats at once;
+//! a request waits at the leader until there is something to return.
 //!
-//! What came is flushed, in the durable mode, before the next question; what a truncation made
+//! What came is flushed, in the durable mode, before the next request; what a truncation made
 //! untrue is written to the recovery checkpoint before anything is appended behind it.
 
 use std::{
@@ -22,9 +22,11 @@ use tokio::{
 use super::{
     backoff,
     end::End,
-    fetch_driver::{Address, Command, FetchTerms},
-    frames::{AskedBounds, Asker, Bound, bounds_request, fetch_request, fetched, listed_offsets},
-    plan::{Answer, Ask, FetchPlan, Key},
+    fetch_driver::{Address, Command, FetcherConfig},
+    frames::{
+        Bound, BoundsQuery, FetchingReplica, bounds_request, fetch_request, fetched, listed_offsets,
+    },
+    plan::{FetchPlan, Key, PlannedFetch, SessionOutcome},
     silence::Silence,
     supervisor_driver::{cancel_bounds, checkpoint, load_logs},
     versions_driver::{self, Versions},
@@ -60,14 +62,14 @@ const MANY: usize = 64;
 #[derive(Debug)]
 enum Call {
     Fetch(u64),
-    Bounds(Bound, Vec<AskedBounds>),
+    Bounds(Bound, Vec<BoundsQuery>),
 }
 
 /// One fetcher.
 #[derive(Debug)]
 pub(super) struct Fetcher {
     table: Arc<ReplicaTable>,
-    terms: Arc<FetchTerms>,
+    opts: Arc<FetcherConfig>,
     broker_epoch: watch::Receiver<i64>,
     lost: Arc<LostLeaders>,
     leader: NodeId,
@@ -80,16 +82,16 @@ pub(super) struct Fetcher {
     calls: VecDeque<Call>,
     correlation_id: i32,
     versions: Versions,
-    /// Partitions whose bounds are to be asked for.
-    out_of_range: BTreeMap<Key, AskedBounds>,
-    /// Where their leader's logs end, until it tells where they begin.
+    /// Partitions whose bounds are to be queried.
+    out_of_range: BTreeMap<Key, BoundsQuery>,
+    /// Where their leader's logs end, until it reports where they begin.
     ends: BTreeMap<Key, Result<Offset, ErrorCode>>,
     /// Partitions that wait for the disk.
     flushing: Vec<(Key, Arc<Slot>, oneshot::Receiver<Committed>)>,
     /// Directories whose recovery points are due.
     checkpoint: BTreeSet<usize>,
     /// How often in a row the leader refused a partition.
-    refusals: BTreeMap<Key, u32>,
+    rejections: BTreeMap<Key, u32>,
     /// How often in a row the connection failed.
     failures: u32,
     silence: Option<Silence>,
@@ -98,18 +100,18 @@ pub(super) struct Fetcher {
 impl Fetcher {
     pub(super) fn new(
         table: Arc<ReplicaTable>,
-        terms: Arc<FetchTerms>,
+        opts: Arc<FetcherConfig>,
         (broker_epoch, lost): (watch::Receiver<i64>, Arc<LostLeaders>),
         (leader, number): (NodeId, usize),
         address: Option<Address>,
         commands: mpsc::UnboundedReceiver<Command>,
     ) -> Self {
-        let kind = if terms.from_source { "mirror" } else { "broker" };
+        let kind = if opts.from_source { "mirror" } else { "broker" };
         let client_id = format!("{kind}-{}-fetcher-{number}", table.node_id);
         Self {
             trims: table.tiered.trims().subscribe(),
             table,
-            terms,
+            opts,
             broker_epoch,
             lost,
             leader,
@@ -124,7 +126,7 @@ impl Fetcher {
             ends: BTreeMap::new(),
             flushing: Vec::new(),
             checkpoint: BTreeSet::new(),
-            refusals: BTreeMap::new(),
+            rejections: BTreeMap::new(),
             failures: 0,
             silence: None,
         }
@@ -148,16 +150,17 @@ impl Fetcher {
         }
     }
 
-    /// Connects once there is something to fetch, somebody to ask, and this broker is registered: a
-    /// leader must not take what was fetched in no life for what this life has. `None` at the end.
+    /// Connects once there is something to fetch, a leader, and this broker is registered: a
+    /// leader must not take what was fetched without an incarnation for what this one has. `None`
+    /// at the end.
     async fn connect(&mut self) -> Option<PeerClient> {
         loop {
             if *self.broker_epoch.borrow_and_update() < 0 {
                 let mut epoch = self.broker_epoch.clone();
                 tokio::select! {
                     Ok(()) = epoch.changed() => {}
-                    told = self.obey() => {
-                        told?;
+                    reported = self.obey() => {
+                        reported?;
                     }
                 }
                 continue;
@@ -166,9 +169,9 @@ impl Fetcher {
                 self.obey().await?;
                 continue;
             };
-            let pause = backoff::before_connecting(self.failures, self.terms.backoff);
-            let config = self.terms.peer_config();
-            let from_source = self.terms.from_source;
+            let pause = backoff::before_connecting(self.failures, self.opts.backoff);
+            let config = self.opts.peer_config();
+            let from_source = self.opts.from_source;
             let mut attempt = pin!(async {
                 sleep(pause).await;
                 let mut peer = PeerClient::connect(&address.host, address.port, &config).await?;
@@ -199,7 +202,7 @@ impl Fetcher {
         }
     }
 
-    /// Takes the next command and all that came with it. Tells whether the leader's address
+    /// Takes the next command and all that came with it. Returns whether the leader's address
     /// changed; `None` at the end. Nothing is lost if it is dropped.
     async fn obey(&mut self) -> Option<bool> {
         let first = self.commands.recv().await?;
@@ -214,7 +217,7 @@ impl Fetcher {
         match command {
             Command::Add(keys) => {
                 for key in keys {
-                    self.refusals.remove(&key);
+                    self.rejections.remove(&key);
                     self.plan.add(key);
                 }
                 false
@@ -234,7 +237,7 @@ impl Fetcher {
     }
 
     fn forget(&mut self, key: Key) {
-        self.refusals.remove(&key);
+        self.rejections.remove(&key);
         self.plan.remove(key);
     }
 
@@ -245,11 +248,11 @@ impl Fetcher {
                 return end;
             }
             let delay = self.plan.next_deadline().map(|at| at.since(self.table.clock.now().mono));
-            let timeout = Silence::begins_after(&self.terms).filter(|_| self.silence.is_none());
+            let timeout = Silence::begins_after(&self.opts).filter(|_| self.silence.is_none());
             tokio::select! {
                 frame = peer.receive(), if peer.in_flight() > 0 => {
-                    let heard = frame.map_err(End::from).and_then(|f| self.hear(&f));
-                    if let Err(end) = heard {
+                    let handled = frame.map_err(End::from).and_then(|f| self.hear(&f));
+                    if let Err(end) = handled {
                         return end;
                     }
                 }
@@ -258,7 +261,7 @@ impl Fetcher {
                     Some(true) => return End::Moved,
                     None => return End::Stopped,
                 },
-                // Only a new session tells the leader of partitions that are idle, too.
+                // Only a new session notifies the leader of partitions that are idle, too.
                 Ok(()) = epoch.changed() => return End::Moved,
                 Some(()) = OptionFuture::from(delay.map(sleep)) => {}
                 Some(()) = OptionFuture::from(timeout.map(sleep)), if peer.in_flight() > 0 => {
@@ -269,19 +272,19 @@ impl Fetcher {
         }
     }
 
-    /// Asks all that may be asked now.
+    /// Sends all requests that may be sent now.
     async fn speak(&mut self, peer: &mut PeerClient) -> Result<(), End> {
         if self.plan.next_deadline().is_some() {
             self.plan.wake_due(self.table.clock.now().mono);
         }
         self.settle().await;
-        let asked: Vec<_> = std::mem::take(&mut self.out_of_range).into_values().collect();
-        if !asked.is_empty() {
-            let asker = self.asker();
+        let requested: Vec<_> = std::mem::take(&mut self.out_of_range).into_values().collect();
+        if !requested.is_empty() {
+            let replica = self.fetching_replica();
             for bound in [Bound::Latest, Bound::Earliest] {
-                let request = bounds_request(&asked, bound, asker);
+                let request = bounds_request(&requested, bound, replica);
                 self.send(peer, &request, self.versions.list_offsets).await?;
-                self.calls.push_back(Call::Bounds(bound, asked.clone()));
+                self.calls.push_back(Call::Bounds(bound, requested.clone()));
             }
         }
         while self.calls.is_empty()
@@ -289,22 +292,22 @@ impl Fetcher {
         {
             self.plan.touch(key);
         }
-        while self.plan.may_ask(self.fetches_in_flight()) {
+        while self.plan.may_send(self.fetches_in_flight()) {
             if self.plan.changed().len() >= MANY {
                 let keys = self.plan.changed().collect();
                 load_logs(Arc::clone(&self.table), keys).await;
             }
-            let ask = self.ask();
+            let planned = self.next_fetch();
             self.settle().await;
-            let Some(ask) = ask else { continue };
-            let mut request = fetch_request(&ask, self.asker(), self.terms.size);
+            let Some(planned) = planned else { continue };
+            let mut request = fetch_request(&planned, self.fetching_replica(), self.opts.size);
             // Bounds get old during a long poll: retention may pass the new log start each time.
             let awaits_bounds = self.calls.iter().any(|call| matches!(call, Call::Bounds(..)));
             if awaits_bounds || self.plan.needs_prompt_response() {
                 request.max_wait_ms = 0;
             }
             self.send(peer, &request, self.versions.fetch).await?;
-            self.calls.push_back(Call::Fetch(ask.number));
+            self.calls.push_back(Call::Fetch(planned.number));
         }
         Ok(())
     }
@@ -313,11 +316,11 @@ impl Fetcher {
         self.calls.iter().filter(|c| matches!(c, Call::Fetch(_))).count()
     }
 
-    fn asker(&self) -> Asker {
-        if self.terms.from_source {
-            return Asker::CONSUMER;
+    fn fetching_replica(&self) -> FetchingReplica {
+        if self.opts.from_source {
+            return FetchingReplica::CONSUMER;
         }
-        Asker { node_id: self.table.node_id, broker_epoch: *self.broker_epoch.borrow() }
+        FetchingReplica { node_id: self.table.node_id, broker_epoch: *self.broker_epoch.borrow() }
     }
 
     async fn send<R: Request>(
@@ -335,18 +338,18 @@ impl Fetcher {
         Ok(peer.send(frame).await?)
     }
 
-    /// The next question. What it finds to be flushed or written down first is noted.
-    fn ask(&mut self) -> Option<Ask> {
+    /// The next request. What it finds to be flushed or written down first is noted.
+    fn next_fetch(&mut self) -> Option<PlannedFetch> {
         let (table, now) = (Arc::clone(&self.table), self.table.clock.now());
-        let (leader, from_source) = (Some(self.leader), self.terms.from_source);
+        let (leader, from_source) = (Some(self.leader), self.opts.from_source);
         let (mut unflushed, mut delayed, mut unloaded) = (Vec::new(), Vec::new(), Vec::new());
-        let ask = self.plan.ask(&mut |key| {
+        let planned = self.plan.next_fetch(&mut |key| {
             let slot = table.by_id(key.0, key.1)?;
             let Ok(mut partition) = slot.lock_for_io() else {
                 delayed.push((key, now.mono.after(STALL_PAUSE)));
                 return None;
             };
-            if partition.asks(from_source) != leader {
+            if partition.fetch_source(from_source) != leader {
                 return None;
             }
             if let Some(pause) = table.fetch_pause(key, &partition, now.mono) {
@@ -374,10 +377,10 @@ impl Fetcher {
             self.table.flush(&slot);
             self.flushing.push((key, slot, flushed));
         }
-        ask
+        planned
     }
 
-    /// Waits until all that was appended may be told to the leader, and more be appended.
+    /// Waits until all that was appended may be reported to the leader, and more be appended.
     async fn settle(&mut self) {
         for (key, slot, flushed) in std::mem::take(&mut self.flushing) {
             // A flush that failed shows when the position is looked at.
@@ -394,9 +397,9 @@ impl Fetcher {
                 let (_, response) = decode_response(frame, self.versions.fetch)?;
                 self.hear_fetch(number, response)
             }
-            Some(Call::Bounds(bound, asked)) => {
+            Some(Call::Bounds(bound, requested)) => {
                 let (_, response) = decode_response(frame, self.versions.list_offsets)?;
-                self.hear_bounds(bound, asked, response);
+                self.hear_bounds(bound, requested, response);
                 Ok(())
             }
             None => Ok(()),
@@ -404,14 +407,14 @@ impl Fetcher {
     }
 
     fn hear_fetch(&mut self, number: u64, response: FetchResponse) -> Result<(), End> {
-        match self.plan.answered(number, response.error_code, response.session_id) {
-            Answer::Void => return Ok(()),
-            Answer::NoSession => {
+        match self.plan.on_response(number, response.error_code, response.session_id) {
+            SessionOutcome::Void => return Ok(()),
+            SessionOutcome::NoSession => {
                 tracing::debug!(leader = %self.leader, "Session error: {:?}", response.error_code);
                 return Ok(());
             }
-            Answer::Refused(code) => return Err(End::Refused(code)),
-            Answer::Taken => self.silence = None,
+            SessionOutcome::Rejected(code) => return Err(End::Rejected(code)),
+            SessionOutcome::Taken => self.silence = None,
         }
         if std::mem::take(&mut self.failures) > 0 {
             tracing::info!(leader = %self.leader, "Replica fetcher resumed");
@@ -427,9 +430,11 @@ impl Fetcher {
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let Some(asked) = self.plan.asked(key, number) else { continue };
+                let Some(requested) = self.plan.requested(key, number) else { continue };
                 match self.table.by_id(key.0, key.1) {
-                    Some(slot) => self.hear_partition(key, &slot, &asked, data, now, &mut flushes),
+                    Some(slot) => {
+                        self.hear_partition(key, &slot, &requested, data, now, &mut flushes)
+                    }
                     None => self.forget(key),
                 }
             }
@@ -441,16 +446,16 @@ impl Fetcher {
         &mut self,
         key: Key,
         slot: &Arc<Slot>,
-        asked: &FetchPosition,
+        requested: &FetchPosition,
         data: &PartitionData,
         now: Now,
         flushes: &mut Vec<Arc<Slot>>,
     ) {
         let Ok(mut partition) = slot.lock_for_io() else { return self.plan.touch(key) };
-        if partition.asks(self.terms.from_source) != Some(self.leader) {
+        if partition.fetch_source(self.opts.from_source) != Some(self.leader) {
             return self.plan.touch(key);
         }
-        let followed = partition.fetched(&fetched(asked, data), now);
+        let followed = partition.fetched(&fetched(requested, data), now);
         let (flush, lags) = (partition.flush_due(now), partition.begins_to_lag(now));
         if lags {
             self.table.isr.watch(slot);
@@ -459,7 +464,7 @@ impl Fetcher {
         let flushed = if moved { partition.follower_flush() } else { None };
         let log_start = partition.log.log_start_offset();
         self.checkpoint.extend(partition.log.checkpoint_due().then(|| slot.dir()));
-        // Whether it may be asked for again is to be looked at with each answer.
+        // Whether it may be fetched again is checked with each response.
         let lags = self.table.lags_throttled(key, &partition);
         if let Followed::Moved { bytes } = followed {
             self.table.replication.took(bytes);
@@ -470,24 +475,24 @@ impl Fetcher {
             flushes.push(Arc::clone(slot));
         }
         self.flushing.extend(flushed.map(|f| (key, Arc::clone(slot), f)));
-        if followed == Followed::Same && (lags || log_start != asked.log_start) {
+        if followed == Followed::Same && (lags || log_start != requested.log_start) {
             self.plan.touch(key);
         }
-        self.proceed(key, slot, asked.current_leader_epoch, followed);
+        self.proceed(key, slot, requested.current_leader_epoch, followed);
     }
 
     /// Does what a partition needs next.
     fn proceed(&mut self, key: Key, slot: &Slot, leader_epoch: LeaderEpoch, followed: Followed) {
         match followed {
             Followed::Stale => self.plan.touch(key),
-            Followed::Same => _ = self.refusals.remove(&key),
+            Followed::Same => _ = self.rejections.remove(&key),
             Followed::Moved { .. } => {
-                self.refusals.remove(&key);
+                self.rejections.remove(&key);
                 self.plan.touch(key);
             }
-            Followed::AskBounds => {
+            Followed::QueryBounds => {
                 let topic = Arc::clone(&slot.topic);
-                self.out_of_range.insert(key, AskedBounds { key, topic, leader_epoch });
+                self.out_of_range.insert(key, BoundsQuery { key, topic, leader_epoch });
                 self.plan.touch(key);
             }
             Followed::BackOff(code) => self.back_off(key, slot, code),
@@ -505,7 +510,7 @@ impl Fetcher {
     }
 
     fn back_off(&mut self, key: Key, slot: &Slot, code: ErrorCode) {
-        let refusals = self.refusals.entry(key).or_default();
+        let rejections = self.rejections.entry(key).or_default();
         // A leader that is about to lead, or about to be known, is soon ready.
         let soon = matches!(
             code,
@@ -516,8 +521,8 @@ impl Fetcher {
                 | ErrorCode::UnknownTopicOrPartition
         );
         let pause =
-            if soon { backoff::after(*refusals, self.terms.backoff) } else { self.terms.backoff };
-        *refusals = refusals.saturating_add(1);
+            if soon { backoff::after(*rejections, self.opts.backoff) } else { self.opts.backoff };
+        *rejections = rejections.saturating_add(1);
         let leader = self.leader;
         if soon {
             tracing::debug!(partition = %slot.id(), %leader, ?code, "Replica fetch is delayed");
@@ -530,31 +535,36 @@ impl Fetcher {
         self.plan.delay(key, self.table.clock.now().mono.after(pause));
     }
 
-    fn hear_bounds(&mut self, bound: Bound, asked: Vec<AskedBounds>, answer: ListOffsetsResponse) {
-        let mut offsets = listed_offsets(answer);
-        for a in asked {
-            let told = offsets.remove(&(a.topic.to_string(), a.key.1));
-            let told = told.unwrap_or(Err(ErrorCode::UnknownServerError));
+    fn hear_bounds(
+        &mut self,
+        bound: Bound,
+        requested: Vec<BoundsQuery>,
+        response: ListOffsetsResponse,
+    ) {
+        let mut offsets = listed_offsets(response);
+        for a in requested {
+            let reported = offsets.remove(&(a.topic.to_string(), a.key.1));
+            let reported = reported.unwrap_or(Err(ErrorCode::UnknownServerError));
             match bound {
-                Bound::Latest => _ = self.ends.insert(a.key, told),
+                Bound::Latest => _ = self.ends.insert(a.key, reported),
                 Bound::Earliest => {
                     let end = self.ends.remove(&a.key);
                     let end = end.unwrap_or(Err(ErrorCode::UnknownServerError));
-                    self.bounded(&a, end.and_then(|end| Ok((told?, end))));
+                    self.bounded(&a, end.and_then(|end| Ok((reported?, end))));
                 }
             }
         }
     }
 
-    /// Tells a partition where its leader's log begins and ends.
-    fn bounded(&mut self, asked: &AskedBounds, told: Result<(Offset, Offset), ErrorCode>) {
-        let Some(slot) = self.table.by_id(asked.key.0, asked.key.1) else { return };
-        let leader_epoch = asked.leader_epoch;
+    /// Passes the bounds of its leader's log to a partition.
+    fn bounded(&mut self, requested: &BoundsQuery, reported: Result<(Offset, Offset), ErrorCode>) {
+        let Some(slot) = self.table.by_id(requested.key.0, requested.key.1) else { return };
+        let leader_epoch = requested.leader_epoch;
         let Ok(mut partition) = slot.lock_for_io() else {
             cancel_bounds(&slot);
-            return self.plan.touch(asked.key);
+            return self.plan.touch(requested.key);
         };
-        let followed = match told {
+        let followed = match reported {
             Ok((start, end)) => {
                 let bounds = LeaderBounds { leader_epoch, start, end };
                 partition.bounded(bounds, self.table.clock.now())
@@ -563,21 +573,21 @@ impl Fetcher {
         };
         self.checkpoint.extend(partition.log.checkpoint_due().then(|| slot.dir()));
         drop(partition);
-        self.proceed(asked.key, &slot, leader_epoch, followed);
+        self.proceed(requested.key, &slot, leader_epoch, followed);
     }
 
-    /// The conversation is over: nothing that was asked is answered any more.
+    /// The connection is closed: requests in flight get no response.
     fn hang_up(&mut self) {
-        let mut asked: Vec<_> = std::mem::take(&mut self.out_of_range).into_values().collect();
+        let mut requested: Vec<_> = std::mem::take(&mut self.out_of_range).into_values().collect();
         for call in std::mem::take(&mut self.calls) {
             if let Call::Bounds(Bound::Earliest, more) = call {
-                asked.extend(more);
+                requested.extend(more);
             }
         }
         self.ends.clear();
         self.plan.disconnected();
-        for asked in asked {
-            self.bounded(&asked, Err(ErrorCode::NetworkException));
+        for requested in requested {
+            self.bounded(&requested, Err(ErrorCode::NetworkException));
         }
     }
 
@@ -589,6 +599,6 @@ impl Fetcher {
             tracing::debug!(%leader, "Error in replica fetcher: {end}");
         }
         self.failures = self.failures.saturating_add(1);
-        self.silence = self.terms.from_source.then(|| Silence::of(&self.table.brokers, leader));
+        self.silence = self.opts.from_source.then(|| Silence::of(&self.table.brokers, leader));
     }
 }

@@ -1,11 +1,11 @@
-//! A fetcher's questions and answers as messages: Fetch within a session, and ListOffsets for a
+//! A fetcher's requests and responses: Fetch within a session, and ListOffsets for a
 //! partition that is out of its leader's range (`RemoteLeaderEndPoint.scala`). Synchronous.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 
-use super::plan::{Ask, Key};
+use super::plan::{Key, PlannedFetch};
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId},
     log::EpochEnd,
@@ -21,16 +21,16 @@ use crate::{
 };
 
 /// The version of Fetch between brokers: topic ids, the replica's epoch, its directory.
-pub const FETCH_VERSION: i16 = 17;
+pub(crate) const FETCH_VERSION: i16 = 17;
 /// The version of ListOffsets between brokers.
-pub const LIST_OFFSETS_VERSION: i16 = 9;
+pub(crate) const LIST_OFFSETS_VERSION: i16 = 9;
 
-/// How much is asked for at once, and how long the leader may wait for more.
+/// How much is requested at once, and how long the leader may wait for more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchSize {
     /// `replica.fetch.max.bytes`: most bytes of one partition.
     pub partition_bytes_max: i32,
-    /// `replica.fetch.response.max.bytes`: most bytes of an answer, unless one batch has more.
+    /// `replica.fetch.response.max.bytes`: most bytes of a response, unless one batch has more.
     pub response_bytes_max: i32,
     /// `replica.fetch.min.bytes`.
     pub bytes_min: i32,
@@ -38,21 +38,21 @@ pub struct FetchSize {
     pub wait_ms_max: i32,
 }
 
-/// Which replica asks: this broker under its epoch, -1 before it is registered.
+/// The fetching replica: this broker under its epoch, -1 before it is registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Asker {
+pub(crate) struct FetchingReplica {
     /// This broker.
     pub node_id: NodeId,
     /// Its epoch.
     pub broker_epoch: i64,
 }
 
-impl Asker {
+impl FetchingReplica {
     /// No replica: it is shown what is committed.
-    pub const CONSUMER: Self = Self { node_id: NodeId(-1), broker_epoch: -1 };
+    pub(crate) const CONSUMER: Self = Self { node_id: NodeId(-1), broker_epoch: -1 };
 }
 
-/// The end of a leader's log that is asked for.
+/// The end of a leader's log that is queried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bound {
     /// The log end offset.
@@ -61,22 +61,26 @@ pub enum Bound {
     Earliest,
 }
 
-/// A partition whose leader's bounds are asked for.
+/// A partition whose leader's bounds are queried.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AskedBounds {
+pub(crate) struct BoundsQuery {
     /// The partition.
     pub key: Key,
     /// Its topic's name.
     pub topic: Arc<str>,
-    /// The leader epoch it is asked under.
+    /// The leader epoch of the query.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// `ask` as a request.
+/// `planned` as a request.
 #[must_use]
-pub fn fetch_request(ask: &Ask, asker: Asker, size: FetchSize) -> FetchRequest {
+pub(crate) fn fetch_request(
+    planned: &PlannedFetch,
+    replica: FetchingReplica,
+    size: FetchSize,
+) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for ((topic_id, partition), position) in &ask.wanted {
+    for ((topic_id, partition), position) in &planned.wanted {
         if topics.last().is_none_or(|t| t.topic_id != *topic_id) {
             topics.push(FetchTopic { topic_id: *topic_id, ..FetchTopic::default() });
         }
@@ -85,7 +89,7 @@ pub fn fetch_request(ask: &Ask, asker: Asker, size: FetchSize) -> FetchRequest {
         }
     }
     let mut forgotten: Vec<ForgottenTopic> = Vec::new();
-    for (topic_id, partition) in &ask.forgotten {
+    for (topic_id, partition) in &planned.forgotten {
         if forgotten.last().is_none_or(|t| t.topic_id != *topic_id) {
             forgotten.push(ForgottenTopic { topic_id: *topic_id, ..ForgottenTopic::default() });
         }
@@ -95,14 +99,14 @@ pub fn fetch_request(ask: &Ask, asker: Asker, size: FetchSize) -> FetchRequest {
     }
     FetchRequest {
         replica_state: ReplicaState {
-            replica_id: asker.node_id.0,
-            replica_epoch: asker.broker_epoch,
+            replica_id: replica.node_id.0,
+            replica_epoch: replica.broker_epoch,
         },
         max_wait_ms: size.wait_ms_max,
         min_bytes: size.bytes_min,
         max_bytes: size.response_bytes_max,
-        session_id: ask.session_id,
-        session_epoch: ask.session_epoch,
+        session_id: planned.session_id,
+        session_epoch: planned.session_epoch,
         topics,
         forgotten_topics_data: forgotten,
         ..FetchRequest::default()
@@ -121,13 +125,13 @@ fn fetch_partition(partition: PartitionId, at: &FetchPosition, size: FetchSize) 
     }
 }
 
-/// What the leader answered to `asked`.
+/// The leader's result for `requested`.
 #[must_use]
-pub fn fetched(asked: &FetchPosition, data: &PartitionData) -> FetchedPartition {
+pub fn fetched(requested: &FetchPosition, data: &PartitionData) -> FetchedPartition {
     let at = &data.diverging_epoch;
     FetchedPartition {
-        fetch_offset: asked.offset,
-        leader_epoch: asked.current_leader_epoch,
+        fetch_offset: requested.offset,
+        leader_epoch: requested.current_leader_epoch,
         error: data.error_code,
         high_watermark: data.high_watermark,
         log_start: data.log_start_offset,
@@ -136,11 +140,15 @@ pub fn fetched(asked: &FetchPosition, data: &PartitionData) -> FetchedPartition 
     }
 }
 
-/// Asks where the leader's logs of `asked` end or begin. `asked` is in the order of its keys.
+/// Queries where the leader's logs of `requested`, which is sorted by key, end or begin.
 #[must_use]
-pub fn bounds_request(asked: &[AskedBounds], bound: Bound, asker: Asker) -> ListOffsetsRequest {
+pub(crate) fn bounds_request(
+    requested: &[BoundsQuery],
+    bound: Bound,
+    replica: FetchingReplica,
+) -> ListOffsetsRequest {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    for a in asked {
+    for a in requested {
         if topics.last().is_none_or(|t| *t.name != *a.topic) {
             topics.push(ListOffsetsTopic { name: a.topic.to_string(), partitions: Vec::new() });
         }
@@ -155,13 +163,13 @@ pub fn bounds_request(asked: &[AskedBounds], bound: Bound, asker: Asker) -> List
             });
         }
     }
-    ListOffsetsRequest { replica_id: asker.node_id.0, topics, ..ListOffsetsRequest::default() }
+    ListOffsetsRequest { replica_id: replica.node_id.0, topics, ..ListOffsetsRequest::default() }
 }
 
 /// Which of `fetchers` fetches a partition: the one that Kafka's would
 /// (`AbstractFetcherManager.getFetcherId`).
 #[must_use]
-pub fn fetcher_of(topic: &str, partition: PartitionId, fetchers: usize) -> usize {
+pub(crate) fn fetcher_of(topic: &str, partition: PartitionId, fetchers: usize) -> usize {
     let hash = topic
         .encode_utf16()
         .fold(0_i32, |h, unit| h.wrapping_mul(31).wrapping_add(i32::from(unit)));
@@ -203,31 +211,32 @@ mod tests {
             log_start: 2,
         };
         let (a, b) = (Uuid([1; 16]), Uuid([2; 16]));
-        let ask = Ask {
+        let planned = PlannedFetch {
             number: 1,
             session_id: 9,
             session_epoch: 5,
             wanted: vec![((a, 0), at(10)), ((a, 3), at(11)), ((b, 1), at(12))],
             forgotten: vec![(a, 7), (b, 8), (b, 9)],
         };
-        let asker = Asker { node_id: NodeId(6), broker_epoch: 77 };
+        let replica = FetchingReplica { node_id: NodeId(6), broker_epoch: 77 };
         let size = FetchSize {
             partition_bytes_max: 100,
             response_bytes_max: 1000,
             bytes_min: 1,
             wait_ms_max: 500,
         };
-        let got = fetch_request(&ask, asker, size);
-        assert_eq!((got.session_id, got.session_epoch), (9, 5));
-        let state = &got.replica_state;
+        let received = fetch_request(&planned, replica, size);
+        assert_eq!((received.session_id, received.session_epoch), (9, 5));
+        let state = &received.replica_state;
         assert_eq!((state.replica_id, state.replica_epoch), (6, 77));
-        assert_eq!((got.max_bytes, got.min_bytes, got.max_wait_ms), (1000, 1, 500));
-        let topics: Vec<_> = got.topics.iter().map(|t| (t.topic_id, t.partitions.len())).collect();
+        assert_eq!((received.max_bytes, received.min_bytes, received.max_wait_ms), (1000, 1, 500));
+        let topics: Vec<_> =
+            received.topics.iter().map(|t| (t.topic_id, t.partitions.len())).collect();
         assert_eq!(topics, [(a, 2), (b, 1)]);
-        let one = &got.topics[0].partitions[1];
+        let one = &received.topics[0].partitions[1];
         assert_eq!((one.partition, one.fetch_offset, one.log_start_offset), (3, 11, 2));
         assert_eq!((one.last_fetched_epoch, one.current_leader_epoch), (3, 4));
-        let forgotten = got.forgotten_topics_data.iter();
+        let forgotten = received.forgotten_topics_data.iter();
         let forgotten: Vec<_> = forgotten.map(|t| (t.topic_id, &t.partitions[..])).collect();
         assert_eq!(forgotten, [(a, &[7][..]), (b, &[8, 9])]);
     }

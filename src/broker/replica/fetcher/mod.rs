@@ -1,6 +1,6 @@
 //! Fetches from leaders, for the partitions that this broker follows: `fetch_driver` deals partitions
-//! out to fetchers, `fetcher_driver` is one of them, `plan` is what it asks next, and `frames` are its
-//! messages.
+//! out to fetchers, `fetcher_driver` is one of them, `plan` is what it requests next, and `frames`
+//! are its messages.
 //!
 //! # Replication
 //! 1. `replica/fetcher/fetch_driver` runs `num.replica.fetchers` tasks per leader;

@@ -1,9 +1,10 @@
-//! What one fetcher asks its leader for: which partitions, within which session, and which answers
-//! still count (`FetchSessionHandler.java`). Pure: positions are handed in, frames are the driver's.
+//! What one fetcher requests from its leader: which partitions, within which session, and which
+//! responses still count (`FetchSessionHandler.java`). Pure: positions are handed in, frames are
+//! the driver's.
 //!
-//! Only what changed costs work: a partition whose position stands is in the leader's session and
-//! is not named again. Questions may overlap: an answer counts for a partition only if what was
-//! last asked of it was in that question or an earlier one.
+//! Only what changed costs work: a partition whose position is unchanged is in the leader's session
+//! and is not named again. Requests may overlap: a response counts for a partition only if what was
+//! last requested for it was in that request or an earlier one.
 
 use std::collections::BTreeSet;
 
@@ -19,10 +20,10 @@ use crate::{
 /// A partition: the id of its topic, and its number.
 pub type Key = (Uuid, PartitionId);
 
-/// One question to the leader.
+/// One request to the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ask {
-    /// Its number; questions are counted from 1.
+pub(crate) struct PlannedFetch {
+    /// Its number; requests are counted from 1.
     pub number: u64,
     /// The session's id; 0 for none.
     pub session_id: i32,
@@ -34,24 +35,24 @@ pub struct Ask {
     pub forgotten: Vec<Key>,
 }
 
-/// What an answer means for the session.
+/// What a response means for the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub(crate) enum SessionOutcome {
     /// Its partitions are to be dealt with.
     Taken,
-    /// It answers what no longer matters.
+    /// Its request no longer matters.
     Void,
-    /// The leader does not know the session: ask anew at once.
+    /// The leader does not know the session: retry at once.
     NoSession,
-    /// The leader refuses: ask anew after a while.
-    Refused(ErrorCode),
+    /// The leader rejects it: retry after a while.
+    Rejected(ErrorCode),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Session {
     /// There is none; the leader may drop this one.
     None { close: i32 },
-    /// The question that opens one is on its way.
+    /// The request that opens one is in flight.
     Opening,
     /// The leader knows it.
     Open { id: i32, epoch: i32 },
@@ -59,32 +60,32 @@ enum Session {
 
 #[derive(Debug, Clone, Default)]
 struct Member {
-    /// What was last asked and in which question; `None` once that is out of date.
-    asked: Option<(FetchPosition, u64)>,
+    /// What was last requested and in which request; `None` once that is out of date.
+    requested: Option<(FetchPosition, u64)>,
     /// Whether the leader's session names it.
     in_session: bool,
-    /// Until when it is not asked for.
+    /// Until when it is not fetched.
     delayed: Option<Mono>,
 }
 
 /// The partitions of one fetcher.
 #[derive(Debug)]
-pub struct FetchPlan {
+pub(crate) struct FetchPlan {
     session: Session,
     members: PartitionMap<Uuid, Member>,
     /// Partitions that the leader's session names.
     named: usize,
-    /// Partitions whose position is to be looked at before the next question.
+    /// Partitions whose position is to be checked before the next request.
     changed: BTreeSet<Key>,
     /// Partitions that the session names and should not.
     forgotten: BTreeSet<Key>,
     delayed: BTreeSet<(Mono, Key)>,
-    /// Whether something came that a question on its way does not have to be waited for.
+    /// Whether something came that need not wait for a request in flight.
     urgent: bool,
     /// Whether the last response came without a session.
     is_sessionless: bool,
     last_number: u64,
-    /// Answers to questions up to this one do not count.
+    /// Responses to requests up to this one do not count.
     void_upto: u64,
 }
 
@@ -108,12 +109,12 @@ impl Default for FetchPlan {
 impl FetchPlan {
     /// Whether there is no partition.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.members.len() == 0
     }
 
-    /// Adds a partition, or begins anew with one that is there: its leader epoch is another.
-    pub fn add(&mut self, key: Key) {
+    /// Adds a partition, or restarts one that is there: its leader epoch is another.
+    pub(crate) fn add(&mut self, key: Key) {
         self.end_delay(key);
         if self.members.get(key).is_none() {
             self.members.insert(key, Member::default());
@@ -123,7 +124,7 @@ impl FetchPlan {
     }
 
     /// Takes a partition out.
-    pub fn remove(&mut self, key: Key) {
+    pub(crate) fn remove(&mut self, key: Key) {
         self.end_delay(key);
         self.changed.remove(&key);
         if let Some(member) = self.members.remove(key)
@@ -135,26 +136,26 @@ impl FetchPlan {
         }
     }
 
-    /// The position of a partition moved: what was asked is out of date.
-    pub fn touch(&mut self, key: Key) {
+    /// The position of a partition moved: what was requested is out of date.
+    pub(crate) fn touch(&mut self, key: Key) {
         if let Some(member) = self.members.get_mut(key) {
-            member.asked = None;
+            member.requested = None;
             if member.delayed.is_none() {
                 self.changed.insert(key);
             }
         }
     }
 
-    /// Lets the next question not wait for the answer to the last.
-    pub fn hurry(&mut self) {
+    /// Lets the next request not wait for the response to the last.
+    pub(crate) fn hurry(&mut self) {
         self.urgent = true;
     }
 
-    /// Does not ask for a partition until then.
-    pub fn delay(&mut self, key: Key, until: Mono) {
+    /// Does not fetch a partition until then.
+    pub(crate) fn delay(&mut self, key: Key, until: Mono) {
         self.end_delay(key);
         let Some(member) = self.members.get_mut(key) else { return };
-        member.asked = None;
+        member.requested = None;
         member.delayed = Some(until);
         self.changed.remove(&key);
         self.delayed.insert((until, key));
@@ -171,7 +172,7 @@ impl FetchPlan {
     }
 
     /// Ends the delays that are over.
-    pub fn wake_due(&mut self, now: Mono) {
+    pub(crate) fn wake_due(&mut self, now: Mono) {
         while let Some((until, key)) = self.delayed.first().copied() {
             if until > now {
                 return;
@@ -184,19 +185,19 @@ impl FetchPlan {
 
     /// When the next delay ends.
     #[must_use]
-    pub fn next_deadline(&self) -> Option<Mono> {
+    pub(crate) fn next_deadline(&self) -> Option<Mono> {
         self.delayed.first().map(|(until, _)| *until)
     }
 
-    /// The partitions whose position the next question looks at.
-    pub fn changed(&self) -> impl ExactSizeIterator<Item = Key> + '_ {
+    /// The partitions whose position the next request checks.
+    pub(crate) fn changed(&self) -> impl ExactSizeIterator<Item = Key> + '_ {
         self.changed.iter().copied()
     }
 
-    /// Whether a question may leave while `in_flight` others are on their way. A second one only
+    /// Whether a request may be sent while `in_flight` others are outstanding. A second one only
     /// within a session, for what cannot wait: partitions that came, went, or end a delay.
     #[must_use]
-    pub fn may_ask(&self, in_flight: usize) -> bool {
+    pub(crate) fn may_send(&self, in_flight: usize) -> bool {
         let news = !self.changed.is_empty() || !self.forgotten.is_empty();
         match (self.session, in_flight) {
             (Session::Opening, _) => false,
@@ -207,22 +208,25 @@ impl FetchPlan {
         }
     }
 
-    /// The next question; `position` tells where a partition reads next, `None` if it cannot be
-    /// asked for now. `None` if there is nothing to ask.
-    pub fn ask(&mut self, position: &mut dyn FnMut(Key) -> Option<FetchPosition>) -> Option<Ask> {
+    /// The next request; `position` returns where a partition reads next, `None` if it cannot be
+    /// fetched now. `None` if there is nothing to fetch.
+    pub(crate) fn next_fetch(
+        &mut self,
+        position: &mut dyn FnMut(Key) -> Option<FetchPosition>,
+    ) -> Option<PlannedFetch> {
         let number = self.last_number + 1;
         let mut wanted = Vec::with_capacity(self.changed.len());
         for key in std::mem::take(&mut self.changed) {
             let Some(member) = self.members.get_mut(key) else { continue };
             let Some(position) = position(key) else {
-                member.asked = None;
+                member.requested = None;
                 if std::mem::take(&mut member.in_session) {
                     self.named -= 1;
                     self.forgotten.insert(key);
                 }
                 continue;
             };
-            member.asked = Some((position, number));
+            member.requested = Some((position, number));
             if !std::mem::replace(&mut member.in_session, true) {
                 self.named += 1;
             }
@@ -246,22 +250,27 @@ impl FetchPlan {
             self.session = Session::Opening;
         }
         self.last_number = number;
-        Some(Ask { number, session_id, session_epoch, wanted, forgotten })
+        Some(PlannedFetch { number, session_id, session_epoch, wanted, forgotten })
     }
 
-    /// Takes note of the answer to question `number`: its error as a whole, and its session.
-    pub fn answered(&mut self, number: u64, error: ErrorCode, session_id: i32) -> Answer {
+    /// Handles the response to request `number`: its error as a whole, and its session.
+    pub(crate) fn on_response(
+        &mut self,
+        number: u64,
+        error: ErrorCode,
+        session_id: i32,
+    ) -> SessionOutcome {
         if number <= self.void_upto {
-            return Answer::Void;
+            return SessionOutcome::Void;
         }
         match error {
             ErrorCode::None => {
                 self.note_session(session_id);
-                Answer::Taken
+                SessionOutcome::Taken
             }
             ErrorCode::FetchSessionIdNotFound => {
                 self.restart(NO_SESSION);
-                Answer::NoSession
+                SessionOutcome::NoSession
             }
             error => {
                 let close = match self.session {
@@ -270,8 +279,8 @@ impl FetchPlan {
                 };
                 self.restart(close);
                 match error {
-                    ErrorCode::InvalidFetchSessionEpoch => Answer::NoSession,
-                    error => Answer::Refused(error),
+                    ErrorCode::InvalidFetchSessionEpoch => SessionOutcome::NoSession,
+                    error => SessionOutcome::Rejected(error),
                 }
             }
         }
@@ -281,18 +290,18 @@ impl FetchPlan {
     /// while a session opens, so a partition that is added meanwhile would wait for a whole poll,
     /// and its producers with it. A leader without free sessions would be polled in a busy loop.
     #[must_use]
-    pub fn needs_prompt_response(&self) -> bool {
+    pub(crate) fn needs_prompt_response(&self) -> bool {
         self.session == Session::Opening && !self.is_sessionless
     }
 
-    fn note_session(&mut self, told: i32) {
-        self.is_sessionless = told == NO_SESSION;
+    fn note_session(&mut self, reported: i32) {
+        self.is_sessionless = reported == NO_SESSION;
         match self.session {
-            Session::Opening if told != NO_SESSION => {
-                self.session = Session::Open { id: told, epoch: 1 };
+            Session::Opening if reported != NO_SESSION => {
+                self.session = Session::Open { id: reported, epoch: 1 };
             }
-            Session::Open { id, .. } if told == id => {}
-            // The leader has no room for a session, or dropped it: the next question names all.
+            Session::Open { id, .. } if reported == id => {}
+            // The leader has no free slot for a session, or dropped it: the next request names all.
             Session::Opening | Session::Open { .. } | Session::None { .. } => {
                 self.session = Session::None { close: NO_SESSION };
                 self.unname();
@@ -300,15 +309,15 @@ impl FetchPlan {
         }
     }
 
-    /// What question `number` asked of a partition; `None` if its answer no longer counts.
+    /// What request `number` had for a partition; `None` if its response no longer counts.
     #[must_use]
-    pub fn asked(&self, key: Key, number: u64) -> Option<FetchPosition> {
-        let (position, since) = self.members.get(key)?.asked?;
+    pub(crate) fn requested(&self, key: Key, number: u64) -> Option<FetchPosition> {
+        let (position, since) = self.members.get(key)?.requested?;
         (since <= number).then_some(position)
     }
 
-    /// The connection is gone: no answer comes any more, and everything is asked anew.
-    pub fn disconnected(&mut self) {
+    /// The connection is gone: no response will come, and everything is requested again.
+    pub(crate) fn disconnected(&mut self) {
         self.restart(NO_SESSION);
     }
 
@@ -316,12 +325,12 @@ impl FetchPlan {
         self.session = Session::None { close };
         self.void_upto = self.last_number;
         for (_, member) in self.members.iter_mut() {
-            member.asked = None;
+            member.requested = None;
         }
         self.unname();
     }
 
-    /// The leader's session names nothing any more: all that may be asked for is looked at.
+    /// The leader's session names nothing any more: all that may be fetched is checked.
     fn unname(&mut self) {
         self.named = 0;
         self.forgotten.clear();
@@ -353,74 +362,78 @@ mod tests {
         plan
     }
 
-    fn ask(plan: &mut FetchPlan, offset: i64) -> Ask {
-        plan.ask(&mut |_| Some(at(offset))).unwrap()
+    fn next_fetch(plan: &mut FetchPlan, offset: i64) -> PlannedFetch {
+        plan.next_fetch(&mut |_| Some(at(offset))).unwrap()
     }
 
-    fn named(ask: &Ask) -> (i32, i32, Vec<PartitionId>, Vec<PartitionId>) {
-        let wanted = ask.wanted.iter().map(|(k, _)| k.1).collect();
-        let forgotten = ask.forgotten.iter().map(|k| k.1).collect();
-        (ask.session_id, ask.session_epoch, wanted, forgotten)
+    fn named(planned: &PlannedFetch) -> (i32, i32, Vec<PartitionId>, Vec<PartitionId>) {
+        let wanted = planned.wanted.iter().map(|(k, _)| k.1).collect();
+        let forgotten = planned.forgotten.iter().map(|k| k.1).collect();
+        (planned.session_id, planned.session_epoch, wanted, forgotten)
     }
 
     #[test]
     fn a_session_names_only_what_changed() {
         let mut plan = plan(&[0, 1, 2]);
-        assert!(plan.may_ask(0));
-        let first = ask(&mut plan, 5);
+        assert!(plan.may_send(0));
+        let first = next_fetch(&mut plan, 5);
         assert_eq!(named(&first), (0, 0, vec![0, 1, 2], vec![]));
-        assert!(!plan.may_ask(1), "nothing overlaps the question that opens the session");
-        assert_eq!(plan.answered(1, ErrorCode::None, 77), Answer::Taken);
-        assert_eq!(plan.asked(key(1), 1), Some(at(5)));
+        assert!(!plan.may_send(1), "nothing overlaps the question that opens the session");
+        assert_eq!(plan.on_response(1, ErrorCode::None, 77), SessionOutcome::Taken);
+        assert_eq!(plan.requested(key(1), 1), Some(at(5)));
         plan.touch(key(1));
-        assert_eq!(plan.asked(key(1), 1), None);
-        let second = ask(&mut plan, 9);
+        assert_eq!(plan.requested(key(1), 1), None);
+        let second = next_fetch(&mut plan, 9);
         assert_eq!(named(&second), (77, 1, vec![1], vec![]));
-        assert_eq!(plan.answered(2, ErrorCode::None, 77), Answer::Taken);
-        assert!(plan.may_ask(0), "an idle session waits at the leader");
-        assert_eq!(named(&ask(&mut plan, 9)), (77, 2, vec![], vec![]));
+        assert_eq!(plan.on_response(2, ErrorCode::None, 77), SessionOutcome::Taken);
+        assert!(plan.may_send(0), "an idle session waits at the leader");
+        assert_eq!(named(&next_fetch(&mut plan, 9)), (77, 2, vec![], vec![]));
     }
 
     #[test]
     fn what_cannot_be_asked_leaves_the_session_and_comes_back() {
         let mut plan = plan(&[0, 1]);
-        ask(&mut plan, 5);
-        plan.answered(1, ErrorCode::None, 77);
+        next_fetch(&mut plan, 5);
+        plan.on_response(1, ErrorCode::None, 77);
         plan.delay(key(0), Mono(100));
         plan.touch(key(0));
         plan.touch(key(1));
-        let got = plan.ask(&mut |_| None).unwrap();
-        assert_eq!(named(&got), (77, 1, vec![], vec![0, 1]));
-        assert_eq!(plan.answered(2, ErrorCode::None, 0), Answer::Taken, "the leader dropped it");
+        let actual = plan.next_fetch(&mut |_| None).unwrap();
+        assert_eq!(named(&actual), (77, 1, vec![], vec![0, 1]));
+        assert_eq!(
+            plan.on_response(2, ErrorCode::None, 0),
+            SessionOutcome::Taken,
+            "the leader dropped it"
+        );
         assert_eq!(plan.next_deadline(), Some(Mono(100)));
         plan.wake_due(Mono(99));
-        assert_eq!(named(&ask(&mut plan, 5)), (0, 0, vec![1], vec![]));
-        plan.answered(3, ErrorCode::None, 78);
+        assert_eq!(named(&next_fetch(&mut plan, 5)), (0, 0, vec![1], vec![]));
+        plan.on_response(3, ErrorCode::None, 78);
         plan.wake_due(Mono(100));
         assert_eq!(plan.next_deadline(), None);
-        assert_eq!(named(&ask(&mut plan, 5)), (78, 1, vec![0], vec![]));
+        assert_eq!(named(&next_fetch(&mut plan, 5)), (78, 1, vec![0], vec![]));
         plan.remove(key(1));
-        assert_eq!(named(&ask(&mut plan, 5)), (78, 2, vec![], vec![1]));
+        assert_eq!(named(&next_fetch(&mut plan, 5)), (78, 2, vec![], vec![1]));
     }
 
     #[test]
     fn partitions_that_come_do_not_wait_for_the_answer_on_its_way() {
         let mut plan = plan(&[0]);
-        ask(&mut plan, 5);
-        plan.answered(1, ErrorCode::None, 77);
-        ask(&mut plan, 5);
-        assert!(!plan.may_ask(1), "nothing is new");
+        next_fetch(&mut plan, 5);
+        plan.on_response(1, ErrorCode::None, 77);
+        next_fetch(&mut plan, 5);
+        assert!(!plan.may_send(1), "nothing is new");
         plan.add(key(1));
         plan.add(key(0));
-        assert!(plan.may_ask(1));
-        assert!(!plan.may_ask(2));
-        let third = ask(&mut plan, 6);
+        assert!(plan.may_send(1));
+        assert!(!plan.may_send(2));
+        let third = next_fetch(&mut plan, 6);
         assert_eq!(named(&third), (77, 2, vec![0, 1], vec![]));
-        assert_eq!(plan.answered(2, ErrorCode::None, 77), Answer::Taken);
-        assert_eq!(plan.asked(key(0), 2), None, "asked anew since");
-        assert_eq!(plan.asked(key(0), 3), Some(at(6)));
+        assert_eq!(plan.on_response(2, ErrorCode::None, 77), SessionOutcome::Taken);
+        assert_eq!(plan.requested(key(0), 2), None, "asked anew since");
+        assert_eq!(plan.requested(key(0), 3), Some(at(6)));
         plan.touch(key(0));
-        assert!(!plan.may_ask(1), "what moved waits for the answer that is on its way");
+        assert!(!plan.may_send(1), "what moved waits for the answer that is on its way");
     }
 
     #[test]
@@ -429,17 +442,17 @@ mod tests {
             [(ErrorCode::FetchSessionIdNotFound, 0), (ErrorCode::InvalidFetchSessionEpoch, 77)]
         {
             let mut plan = plan(&[0, 1]);
-            ask(&mut plan, 5);
-            plan.answered(1, ErrorCode::None, 77);
-            ask(&mut plan, 5);
+            next_fetch(&mut plan, 5);
+            plan.on_response(1, ErrorCode::None, 77);
+            next_fetch(&mut plan, 5);
             plan.add(key(2));
-            ask(&mut plan, 5);
-            assert_eq!(plan.answered(2, error, 0), Answer::NoSession);
-            assert_eq!(plan.answered(3, error, 0), Answer::Void, "it was asked before");
-            assert_eq!(plan.asked(key(0), 3), None);
-            assert_eq!(named(&ask(&mut plan, 5)), (close, 0, vec![0, 1, 2], vec![]));
-            assert_eq!(plan.answered(4, ErrorCode::None, 78), Answer::Taken);
-            assert_eq!(plan.asked(key(0), 4), Some(at(5)));
+            next_fetch(&mut plan, 5);
+            assert_eq!(plan.on_response(2, error, 0), SessionOutcome::NoSession);
+            assert_eq!(plan.on_response(3, error, 0), SessionOutcome::Void, "it was asked before");
+            assert_eq!(plan.requested(key(0), 3), None);
+            assert_eq!(named(&next_fetch(&mut plan, 5)), (close, 0, vec![0, 1, 2], vec![]));
+            assert_eq!(plan.on_response(4, ErrorCode::None, 78), SessionOutcome::Taken);
+            assert_eq!(plan.requested(key(0), 4), Some(at(5)));
         }
     }
 
@@ -447,26 +460,26 @@ mod tests {
     fn a_leader_without_room_for_a_session_is_asked_for_all_each_time() {
         let mut plan = plan(&[0, 1]);
         for number in 1..4 {
-            assert_eq!(named(&ask(&mut plan, 5)), (0, 0, vec![0, 1], vec![]));
-            assert!(!plan.may_ask(1));
-            assert_eq!(plan.answered(number, ErrorCode::None, 0), Answer::Taken);
-            assert_eq!(plan.asked(key(0), number), Some(at(5)), "its data counts");
+            assert_eq!(named(&next_fetch(&mut plan, 5)), (0, 0, vec![0, 1], vec![]));
+            assert!(!plan.may_send(1));
+            assert_eq!(plan.on_response(number, ErrorCode::None, 0), SessionOutcome::Taken);
+            assert_eq!(plan.requested(key(0), number), Some(at(5)), "its data counts");
         }
     }
 
     #[test]
     fn refusals_and_broken_connections_begin_anew() {
         let mut plan = plan(&[0]);
-        ask(&mut plan, 5);
+        next_fetch(&mut plan, 5);
         let refused = ErrorCode::ClusterAuthorizationFailed;
-        assert_eq!(plan.answered(1, refused, 0), Answer::Refused(refused));
-        ask(&mut plan, 5);
-        plan.answered(2, ErrorCode::None, 9);
+        assert_eq!(plan.on_response(1, refused, 0), SessionOutcome::Rejected(refused));
+        next_fetch(&mut plan, 5);
+        plan.on_response(2, ErrorCode::None, 9);
         plan.delay(key(0), Mono(50));
         plan.disconnected();
-        assert!(!plan.may_ask(0), "its delay goes on");
+        assert!(!plan.may_send(0), "its delay goes on");
         plan.wake_due(Mono(50));
-        assert_eq!(named(&ask(&mut plan, 5)), (0, 0, vec![0], vec![]));
+        assert_eq!(named(&next_fetch(&mut plan, 5)), (0, 0, vec![0], vec![]));
         plan.remove(key(0));
         assert!(plan.is_empty());
     }
@@ -474,24 +487,24 @@ mod tests {
     #[test]
     fn epochs_wrap_to_one() {
         let mut plan = plan(&[0]);
-        ask(&mut plan, 5);
-        plan.answered(1, ErrorCode::None, 9);
+        next_fetch(&mut plan, 5);
+        plan.on_response(1, ErrorCode::None, 9);
         plan.session = Session::Open { id: 9, epoch: i32::MAX };
-        assert_eq!(ask(&mut plan, 5).session_epoch, i32::MAX);
-        assert_eq!(ask(&mut plan, 5).session_epoch, 1);
+        assert_eq!(next_fetch(&mut plan, 5).session_epoch, i32::MAX);
+        assert_eq!(next_fetch(&mut plan, 5).session_epoch, 1);
     }
 
     #[test]
     fn a_session_opens_without_a_poll_unless_the_leader_has_none() {
         for (session, next_is_prompt) in [(77, true), (NO_SESSION, false)] {
             let mut plan = plan(&[0]);
-            ask(&mut plan, 5);
+            next_fetch(&mut plan, 5);
             assert!(plan.needs_prompt_response());
-            plan.answered(1, ErrorCode::None, session);
-            ask(&mut plan, 5);
+            plan.on_response(1, ErrorCode::None, session);
+            next_fetch(&mut plan, 5);
             assert!(!plan.needs_prompt_response());
             plan.disconnected();
-            ask(&mut plan, 5);
+            next_fetch(&mut plan, 5);
             assert_eq!(plan.needs_prompt_response(), next_is_prompt);
         }
     }

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::fetch_driver::FetchTerms;
+use super::fetch_driver::FetcherConfig;
 use crate::{base::NodeId, replica::brokers::Brokers};
 
 /// How much later than its longest wait a response may come.
@@ -19,10 +19,10 @@ pub(super) struct Silence {
 }
 
 impl Silence {
-    /// How long a fetch may be unanswered; `None` for a leader of this cluster.
-    pub(super) fn begins_after(terms: &FetchTerms) -> Option<Duration> {
-        let wait = Duration::from_millis(terms.size.wait_ms_max.unsigned_abs().into());
-        terms.from_source.then_some(wait + GRACE)
+    /// How long a fetch may be in flight; `None` for a leader of this cluster.
+    pub(super) fn begins_after(opts: &FetcherConfig) -> Option<Duration> {
+        let wait = Duration::from_millis(opts.size.wait_ms_max.unsigned_abs().into());
+        opts.from_source.then_some(wait + GRACE)
     }
 
     pub(super) fn of(brokers: &Arc<Brokers>, source: NodeId) -> Self {

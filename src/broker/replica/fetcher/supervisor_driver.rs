@@ -16,9 +16,9 @@ use super::{
 use crate::{
     base::{ErrorCode, blocking::Replaceable},
     replica::{
+        maintenance_driver::write_recovery_points_in,
         partition::Partition,
         table::{ReplicaTable, Slot},
-        upkeep_driver::write_recovery_points_in,
     },
 };
 

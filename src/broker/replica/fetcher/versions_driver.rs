@@ -1,5 +1,5 @@
-//! In which versions a fetcher asks. Brokers of one cluster know all of them; a leader of another
-//! cluster may be older, and is asked first.
+//! A fetcher's request versions. Brokers of one cluster know all of them; a leader of another
+//! cluster may be older, and is queried first.
 
 use super::{
     end::End,
@@ -17,7 +17,7 @@ use crate::{
 /// The first version of Fetch that names topics by their ids, of Apache Kafka 3.1.
 const FETCH_VERSION_MIN: i16 = 13;
 
-/// Versions of what a fetcher asks.
+/// Versions of a fetcher's requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Versions {
     pub(super) fetch: i16,
@@ -37,9 +37,9 @@ pub(super) async fn agree(peer: &mut PeerClient) -> Result<Versions, End> {
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
         ..ApiVersionsRequest::default()
     };
-    let answer = peer.call(encode_request(0, Some("mirror"), &request, 3)?).await?;
-    let (_, served): (_, ApiVersionsResponse) = decode_response(&answer, 3)?;
-    common(&served).ok_or(End::Refused(ErrorCode::UnsupportedVersion))
+    let response = peer.call(encode_request(0, Some("mirror"), &request, 3)?).await?;
+    let (_, served): (_, ApiVersionsResponse) = decode_response(&response, 3)?;
+    common(&served).ok_or(End::Rejected(ErrorCode::UnsupportedVersion))
 }
 
 fn common(served: &ApiVersionsResponse) -> Option<Versions> {

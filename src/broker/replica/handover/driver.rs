@@ -63,7 +63,7 @@ enum Peer {
     Broker(NodeId),
 }
 
-/// Requests that wait for their turn. A later one for a partition replaces the earlier.
+/// Queued requests. A later one for a partition replaces the earlier.
 #[derive(Debug, Default)]
 struct Queues {
     syncs: BTreeMap<NodeId, BTreeMap<(Uuid, PartitionId), SyncCall>>,
@@ -190,10 +190,10 @@ impl HandoverDriver {
         let broker_epoch = *self.epoch.borrow();
         let command = pb::HandOver { broker_id: self.table.node_id.0, broker_epoch, partitions };
 
-        let doubt = &self.table.brokers.succession.doubt;
-        doubt.set(Cause::Handover, true, self.table.clock.now().mono);
+        let suspicion = &self.table.brokers.succession.suspicion;
+        suspicion.set(Cause::Handover, true, self.table.clock.now().mono);
         let reply = self.client.submit(SubmitCommand::HandOver(command), PROPOSAL_TIMEOUT).await;
-        doubt.set(Cause::Handover, false, self.table.clock.now().mono);
+        suspicion.set(Cause::Handover, false, self.table.clock.now().mono);
 
         match reply {
             Ok(pb::SubmitReply { reply: Some(SubmitBody::Results(body)), .. }) => {

@@ -47,7 +47,7 @@ impl View<'_> {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::replica) enum Effect {
-    /// Ask the broker for a safe copy; the result goes to [`Handover::synced`].
+    /// Request a safe copy from the broker; the result goes to [`Handover::synced`].
     Sync {
         broker: NodeId,
         end: LogEnd,
@@ -85,12 +85,12 @@ struct Reassignment {
 
 #[derive(Debug)]
 enum Phase {
-    /// `unsynced` has the replicas that are no safe copies yet, and when each was last asked.
+    /// `unsynced` has the replicas that are no safe copies yet, and when each was last queried.
     Copying {
         end: LogEnd,
         unsynced: Vec<(NodeId, Option<Mono>)>,
     },
-    /// Responses are not held yet, so a candidate that is dead delays nobody.
+    /// Responses are not delayed yet, so a candidate that is dead delays nobody.
     Choosing {
         end: Offset,
     },
@@ -133,7 +133,7 @@ enum Next {
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Handover {
     reassignment: Option<Reassignment>,
-    /// The successor of the next attempt. Whoever wants one asks again if that fails.
+    /// The successor of the next attempt. Whoever wants one retries if that fails.
     wanted: Option<NodeId>,
     /// The successor that a stop has picked.
     insisted: Option<NodeId>,
@@ -272,7 +272,7 @@ impl Handover {
             return Some(attempt(required, kept, Vec::new()));
         }
 
-        // The controller rejects a successor that is less fit than another, so each gets its turn.
+        // The controller rejects a successor that is less fit than another, so each is tried.
         let mut candidates = kept.clone();
         candidates.rotate_left(usize::try_from(self.failures).ok()?.checked_rem(kept.len())?);
         Some(attempt(required, kept, candidates))
@@ -301,13 +301,13 @@ impl Attempt {
                 Next::Phase(Phase::copying(view.log_end, &self.required))
             }
             Phase::Copying { end, unsynced } => {
-                // One that keeps failing is asked ever more rarely.
+                // One that keeps failing is retried ever more rarely.
                 let resend = (waited / 4).clamp(RESEND, PAUSE_MAX);
-                for (broker, asked) in unsynced {
-                    let is_due = asked.is_none_or(|at| now.since(at) >= resend);
+                for (broker, requested) in unsynced {
+                    let is_due = requested.is_none_or(|at| now.since(at) >= resend);
                     if is_due && view.has_reached(*broker, end.offset) {
                         out.push(Effect::Sync { broker: *broker, end: *end });
-                        *asked = Some(now);
+                        *requested = Some(now);
                     }
                 }
                 poll

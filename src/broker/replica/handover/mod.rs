@@ -7,7 +7,7 @@
 //! 1. For a move, the new replicas become safe copies (`partition/safe_copy`), and the other
 //!    members of the ISR that stay catch up. A cancelled move needs one original as a safe copy.
 //! 2. If the leader is to change, it picks a successor that is catching up. From then on it
-//!    acknowledges only what the successor has (`partition/held`).
+//!    acknowledges only what the successor has (`partition/delayed_acks`).
 //! 3. Once the successor has all that was acknowledged before, it proposes the change to the
 //!    controller (`controller/partitions/handover`).
 //!

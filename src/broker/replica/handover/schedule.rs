@@ -45,7 +45,7 @@ impl Shared {
         self.waker.wake();
     }
 
-    /// Tells the controller, once, that the replicas `behind` lack acknowledged records.
+    /// Notifies the controller, once, that the replicas `behind` lack acknowledged records.
     pub(super) fn report_behind(&self, slot: &Slot, partition: &Partition, behind: &[NodeId]) {
         let behind = behind.iter().map(|id| id.0).collect();
         let notice = pb::HandOverItem { behind, ..proposal(slot, partition) };

@@ -12,4 +12,4 @@ mod strays_driver;
 
 pub(super) use read_back_driver::ReadBack;
 pub use schedule::ScrubSettings;
-pub use scrub_driver::{ScrubTotals, Scrubber, ScrubberInit};
+pub use scrub_driver::{Scrubber, ScrubberInit};

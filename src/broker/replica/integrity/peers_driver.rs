@@ -55,7 +55,7 @@ impl<'a> RemotePeers<'a> {
         }
     }
 
-    /// Whether everybody who was asked has responded.
+    /// Whether every queried peer has responded.
     pub(super) fn have_all_responded(&self) -> bool {
         self.bucket_failure.is_none() && self.failures.is_empty()
     }
@@ -84,21 +84,21 @@ impl<'a> RemotePeers<'a> {
         broker: NodeId,
         request: &ScrubRequest,
     ) -> Result<(PeerClient, ScrubResponse), String> {
-        let terms = &self.scrubber.init.terms;
+        let opts = &self.scrubber.init.opts;
         let open = self.connections.remove(&broker).transpose()?;
         let image = (self.scrubber.init.image)();
         let registered = image.brokers().get(broker).filter(|b| !b.fenced);
         let endpoint =
-            registered.and_then(|b| b.endpoint(&terms.listener)).ok_or("it is down")?.clone();
+            registered.and_then(|b| b.endpoint(&opts.listener)).ok_or("it is down")?.clone();
         let frame =
             encode_request(0, Some("replica-repair"), request, 0).map_err(|e| e.to_string())?;
         let config = PeerConfig {
             connect_timeout: CONNECT_TIMEOUT,
-            request_timeout: terms.socket_timeout,
+            request_timeout: opts.socket_timeout,
             frame_bytes_max: RESPONSE_BYTES_MAX,
-            receive_buffer_bytes: terms.receive_buffer_bytes,
+            receive_buffer_bytes: opts.receive_buffer_bytes,
             memory: Arc::new(Memory::new(0, RESPONSE_BYTES_MAX)),
-            credentials: terms.credentials.clone(),
+            credentials: opts.credentials.clone(),
             ..PeerConfig::new()
         };
         // As a task: timers panic if another thread polls them while the runtime shuts down.

@@ -3,7 +3,7 @@
 //! Its log may be corrupt without anybody knowing. Even a new replica may have reused an old log, and
 //! the disk may have failed to keep what was fetched. Records in the bucket it has not read at all.
 //!
-//! A scrub can take longer than any request, so it runs in the background, and the leader asks again.
+//! A scrub can take longer than any request, so it runs in the background, and the leader polls.
 //!
 //! Objects within the local retention are downloaded, since the replica that goes may have their
 //! only intact copy. Downloading older ones would make a tiered move as slow as a full copy.
@@ -30,7 +30,7 @@ use crate::{
     pb::tier::Segment,
     replica::{partition::local_copy::within_local_retention, table::Slot},
     sched::pool::READ_BACKS,
-    tier::{Tier, names::Folder, rebuild_driver::Wanted},
+    tier::{Tier, names::PartitionPrefix, rebuild_driver::Wanted},
     wire::safe_copy::SyncReplica,
 };
 
@@ -82,13 +82,13 @@ impl ReadBacks {
     async fn download(
         &self,
         tier: &Tier,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
     ) -> Result<(), StoreError> {
-        let _turn = self.downloads.acquire().await;
-        let index = tier.load_index(folder, segment).await?;
+        let _permit = self.downloads.acquire().await;
+        let index = tier.load_index(prefix, segment).await?;
         for chunk in 0..index.layout.chunks.len() {
-            tier.load_chunk(folder, segment, &index, chunk).await?;
+            tier.load_chunk(prefix, segment, &index, chunk).await?;
         }
         Ok(())
     }
@@ -163,10 +163,10 @@ async fn check_bucket(slot: &Slot, shared: &ReadBacks, clock: &dyn Clock) -> Res
         tier.ok_or_else(|| format!("it is in tiered storage, but the broker has no {URL}"))?;
 
     let key = (slot.topic_id, slot.partition);
-    let folder = Folder::of(key, &head);
-    let turn = shared.listings.acquire().await;
-    let found = tier.find(&folder, Wanted::of(&head)).await.map_err(|e| e.to_string())?;
-    drop(turn);
+    let prefix = PartitionPrefix::of(key, &head);
+    let permit = shared.listings.acquire().await;
+    let found = tier.find(&prefix, Wanted::of(&head)).await.map_err(|e| e.to_string())?;
+    drop(permit);
     let segments = &found.list.segments;
     if let Some(defect) = segments.iter().find_map(|s| tier.defect(&found.inventory, s)) {
         return Err(format!(
@@ -179,7 +179,7 @@ async fn check_bucket(slot: &Slot, shared: &ReadBacks, clock: &dyn Clock) -> Res
     let mut wanted = within_local_retention(segments, &config, now.wall_ms);
     wanted.retain(|segment| (resume_at..local_start).contains(&segment.base));
     for segment in wanted {
-        if let Err(e) = shared.download(&tier, &found.inventory.folder, segment).await {
+        if let Err(e) = shared.download(&tier, &found.inventory.prefix, segment).await {
             let failed = clock.now().mono;
             shared.suspects(failed).insert(key, (segment.base, failed.after(PASSED_LIFETIME)));
             return Err(format!("{e}. If the object is corrupt, run `vltava bucket repair`"));

@@ -22,7 +22,7 @@ use crate::{
     },
     metadata::Image,
     replica::{
-        fetcher::fetch_driver::FetchTerms,
+        fetcher::fetch_driver::FetcherConfig,
         table::{ReplicaTable, Slot},
     },
 };
@@ -43,7 +43,7 @@ pub struct ScrubberInit {
     /// The `vltava.scrub.*` keys.
     pub settings: ScrubSettings,
     /// How to reach other brokers.
-    pub terms: FetchTerms,
+    pub opts: FetcherConfig,
     /// The current metadata.
     pub image: Box<dyn Fn() -> Arc<Image> + Send + Sync>,
     /// No log is touched once this is true.

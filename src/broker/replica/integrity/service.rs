@@ -12,7 +12,7 @@ use crate::{
         CorruptRange, LogDir,
         integrity::{self, Interrupted, LogAccess as _},
     },
-    replica::{partition::Refusal, table::Slot},
+    replica::{partition::ApiError, table::Slot},
     wire::scrub::{
         DIGEST_BYTES, ScrubCorruption, ScrubEpoch, ScrubRange, ScrubRangeResult, ScrubRequest,
         ScrubResponse, action,
@@ -37,7 +37,7 @@ fn to_wire(tp: &TopicPartition, range: CorruptRange) -> ScrubCorruption {
     }
 }
 
-impl From<Interrupted> for Refusal {
+impl From<Interrupted> for ApiError {
     fn from(e: Interrupted) -> Self {
         match e {
             Interrupted::Log(e) => e.into(),
@@ -112,11 +112,12 @@ impl Scrubber {
         out
     }
 
-    /// The moves that wait for space, for `vltava doctor`. `sees` tells which topics may be named.
-    pub(crate) fn paused_moves(&self, sees: impl Fn(&str) -> bool) -> Vec<String> {
+    /// The moves that wait for space, for `vltava doctor`. Names only topics that pass `can_see`.
+    pub(crate) fn paused_moves(&self, can_see: impl Fn(&str) -> bool) -> Vec<String> {
         let paused = self.init.table.paused_moves().into_iter().take(RANGES_MAX);
         let results = paused.map(|(id, why)| {
-            let name = if sees(&id.topic) { id.to_string() } else { "a hidden topic".to_owned() };
+            let name =
+                if can_see(&id.topic) { id.to_string() } else { "a hidden topic".to_owned() };
             format!("the move of {name} is paused: {why}")
         });
         results.collect()
@@ -160,7 +161,7 @@ impl Scrubber {
     fn each_range(
         &self,
         request: &ScrubRequest,
-        work: impl Fn(&Slot, &ScrubRange) -> Result<ScrubRangeResult, Refusal>,
+        work: impl Fn(&Slot, &ScrubRange) -> Result<ScrubRangeResult, ApiError>,
     ) -> ScrubResponse {
         let one = |range: &ScrubRange| {
             let slot = self.init.table.by_id(range.topic_id, range.partition);
@@ -179,7 +180,7 @@ impl Scrubber {
         }
     }
 
-    fn read(&self, slot: &Slot, range: &ScrubRange) -> Result<ScrubRangeResult, Refusal> {
+    fn read(&self, slot: &Slot, range: &ScrubRange) -> Result<ScrubRangeResult, ApiError> {
         let read = integrity::read_for_peer(
             &Replica(self, slot),
             range.from..range.to,
@@ -223,7 +224,7 @@ impl Scrubber {
         slot: &Slot,
         range: &ScrubRange,
         bytes_max: u64,
-    ) -> Result<ScrubRangeResult, Refusal> {
+    ) -> Result<ScrubRangeResult, ApiError> {
         let (replica, now) = (Replica(self, slot), self.init.table.clock.now());
         let (digest, next) = integrity::digest(&replica, range.from..range.to, bytes_max, now)?;
         // Read afterwards, so that the caller sees a compaction that began meanwhile.
@@ -242,7 +243,7 @@ impl Scrubber {
         })
     }
 
-    fn distrust(&self, slot: &Slot, range: &ScrubRange) -> Result<ScrubRangeResult, Refusal> {
+    fn distrust(&self, slot: &Slot, range: &ScrubRange) -> Result<ScrubRangeResult, ApiError> {
         let cause = "its batches differ from those of the other replicas";
         let now = self.init.table.clock.now();
         match Replica(self, slot).with(|log| log.distrust(range.from..range.to, cause, now))? {
@@ -251,7 +252,7 @@ impl Scrubber {
         }
     }
 
-    fn skip(&self, slot: &Slot, range: &ScrubRange) -> Result<ScrubRangeResult, Refusal> {
+    fn skip(&self, slot: &Slot, range: &ScrubRange) -> Result<ScrubRangeResult, ApiError> {
         let ScrubRange { from, to, .. } = *range;
         tracing::warn!(
             partition = %slot.id(),
@@ -261,9 +262,10 @@ impl Scrubber {
         self.repair(slot, std::slice::from_ref(&(from..to)), &mut Connections::default())?;
         let left = Replica(self, slot).with(|log| Ok(log.corruption()))?;
         match left.iter().find(|r| r.from < to && from < r.to) {
-            Some(left) => {
-                Err(Refusal { message: Some(left.to_string()), ..ErrorCode::CorruptMessage.into() })
-            }
+            Some(left) => Err(ApiError {
+                message: Some(left.to_string()),
+                ..ErrorCode::CorruptMessage.into()
+            }),
             None => Ok(ScrubRangeResult::default()),
         }
     }

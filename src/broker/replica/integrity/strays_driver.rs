@@ -19,7 +19,7 @@ use crate::{
     log::{
         Scanner,
         integrity::{PeerRead, Peers},
-        names::{self, Fate},
+        names::{self, LeftoverKind},
     },
     record::batch::check_crc,
     replica::table::{ReplicaTable, Slot},
@@ -48,7 +48,7 @@ impl Strays {
                 continue;
             }
             for entry in dir.fs().read_dir(dir.path()).unwrap_or_default() {
-                let Some((id, Fate::Stray)) = names::parse_doomed_dir(&entry.name) else {
+                let Some((id, LeftoverKind::Stray)) = names::parse_doomed_dir(&entry.name) else {
                     continue;
                 };
                 let path = dir.path().join(&entry.name);
@@ -130,7 +130,7 @@ impl Peers for Strays {
 
     fn read(&mut self, peer: usize, offsets: Range<Offset>) -> Option<PeerRead> {
         let (fs, path) = self.found.get(peer)?;
-        // A repair asks for an empty range before it replaces the whole compacted part.
+        // A repair requests an empty range before it replaces the whole compacted part.
         self.has_declined |= offsets.is_empty();
         if offsets.is_empty() || offsets.end > self.intact_end {
             return None;

@@ -3,7 +3,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Partition, Refusal, restore::Restored};
+use super::{ApiError, Partition, restore::Restored};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, Now, Offset, mutant},
     config::tier::is_never_tiered,
@@ -60,7 +60,7 @@ impl Start {
 pub(crate) struct End {
     pub(crate) high_watermark: Offset,
     pub(crate) log_end: Offset,
-    /// Producers may have been told that the records below it are written. With `acks=1` it can be
+    /// Producers may have received acks for the records below it. With `acks=1` it can be
     /// above the high watermark.
     pub(crate) acked_end: Offset,
     /// Whether records with `acks=1` wait above the high watermark, as the ISR is below its minimum.
@@ -251,7 +251,7 @@ impl Partition {
     }
 
     /// Ends the log at the end of `offsets`, durably, and begins to lead.
-    pub(crate) fn open_loaded(&mut self, offsets: Range<Offset>, now: Now) -> Result<(), Refusal> {
+    pub(crate) fn open_loaded(&mut self, offsets: Range<Offset>, now: Now) -> Result<(), ApiError> {
         if self.awaited_offset().is_none() {
             return Ok(());
         }

@@ -1,8 +1,8 @@
-//! A partition as its leader's follower: whom it follows, what it asks for next, and what it does
-//! with the answers: append, cut off what the leader does not have, raise its marks
-//! (`Partition.scala`, `ReplicaFetcherThread.scala`). What an answer means is decided in `follower`.
+//! A partition as its leader's follower: whom it follows, what it fetches next, and what it does
+//! with the results: append, truncate what the leader does not have, raise its marks
+//! (`Partition.scala`, `ReplicaFetcherThread.scala`). What a result means is decided in `follower`.
 //!
-//! In the durable mode the next question waits until what was appended is on disk: the offset that
+//! In the durable mode the next request waits until what was appended is on disk: the offset that
 //! it reads from tells the leader what this replica cannot lose.
 
 use futures::channel::oneshot;
@@ -24,11 +24,11 @@ use crate::{
 
 /// The source of a copy has nothing left of what is here.
 const OUTLIVED: Followed = Followed::Failed(ErrorCode::OffsetOutOfRange);
-/// The leader lacks committed records. It is asked again, as the topic may come to allow that.
+/// The leader lacks committed records. It is retried, as the topic may come to allow that.
 const SHORT_LEADER: Followed = Followed::BackOff(ErrorCode::OffsetOutOfRange);
 
 impl Partition {
-    /// Follows the leader of `registration`, if there is one. Tells whether fetching begins anew:
+    /// Follows the leader of `registration`, if there is one. Returns whether fetching restarts:
     /// under a leader epoch that is new to this replica. Metadata older than what it knows is
     /// passed over.
     pub fn follow(&mut self, registration: &PartitionRegistration) -> bool {
@@ -72,14 +72,14 @@ impl Partition {
     /// How far the leader's high watermark is ahead of this log, in records; `None` before it said.
     #[must_use]
     pub fn lag(&self) -> Option<i64> {
-        let told_by =
+        let progress_source =
             self.follower().filter(|f| (f.fetches() && !f.is_refused) || !self.leads())?;
-        let told = told_by.leader_high_watermark();
-        (told >= 0).then(|| told.saturating_sub(self.log.log_end_offset()).max(0))
+        let reported = progress_source.leader_high_watermark();
+        (reported >= 0).then(|| reported.saturating_sub(self.log.log_end_offset()).max(0))
     }
 
-    /// What to ask the leader next; `None` while there is nothing to ask: it has no leader, its
-    /// bounds are being asked for, it failed, its disk is too full to load the log, or
+    /// What to fetch next; `None` while there is nothing to fetch: it has no leader, its
+    /// bounds are being queried, it failed, its disk is too full to load the log, or
     /// [`Partition::follower_flush`] must end first.
     pub fn next_fetch(&mut self, now: Now) -> Option<FetchPosition> {
         if !self.fetches() {
@@ -98,7 +98,7 @@ impl Partition {
         }
     }
 
-    /// In the durable mode, what must end before the next question: a flush of all that was
+    /// In the durable mode, what must end before the next request: a flush of all that was
     /// appended. The caller sees to the flush. `None` if nothing is missing on disk.
     pub fn follower_flush(&mut self) -> Option<oneshot::Receiver<Committed>> {
         if !self.fetches() || self.log.is_deferred() {
@@ -107,14 +107,14 @@ impl Partition {
         self.await_flushed(self.log.log_end_offset() - 1)
     }
 
-    /// Carries out what `answer` means.
-    pub fn fetched(&mut self, answer: &FetchedPartition, now: Now) -> Followed {
+    /// Carries out what `result` means.
+    pub fn fetched(&mut self, result: &FetchedPartition, now: Now) -> Followed {
         let end = self.fetch_offset();
         let Some(follower) = self.follower_mut() else { return Followed::Stale };
-        let verdict = follower.judge(answer, end);
+        let verdict = follower.judge(result, end);
         let done = match verdict {
             Verdict::Stale => return Followed::Stale,
-            Verdict::AskBounds => return Followed::AskBounds,
+            Verdict::QueryBounds => return Followed::QueryBounds,
             Verdict::BackOff(code) => {
                 if code == ErrorCode::OffsetMovedToTieredStorage {
                     self.fall_behind();
@@ -122,13 +122,13 @@ impl Partition {
                 return Followed::BackOff(code);
             }
             Verdict::Fail(code) => return Followed::Failed(code),
-            Verdict::Diverged(at) => self.cut_at(at, answer.high_watermark, now),
-            Verdict::Take => self.take(answer, now),
+            Verdict::Diverged(at) => self.cut_at(at, result.high_watermark, now),
+            Verdict::Take => self.take(result, now),
         };
         done.unwrap_or_else(|e| self.stumbled(&e))
     }
 
-    /// Takes note of where the leader's log begins and ends, after [`Followed::AskBounds`].
+    /// Takes note of where the leader's log begins and ends, after [`Followed::QueryBounds`].
     pub fn bounded(&mut self, bounds: LeaderBounds, now: Now) -> Followed {
         let Some(follower) = self.follower_mut() else { return Followed::Stale };
         if !follower.take_bounds(bounds.leader_epoch) {
@@ -157,14 +157,14 @@ impl Partition {
             Reset::StartAnew(offset) => {
                 self.start_anew(offset, None, Reason::LeaderLogStart(bounds.start), now)
             }
-            // It changed meanwhile. Were it the leader that contradicts itself, asking again at
+            // It changed meanwhile. Were it the leader that contradicts itself, retrying at
             // once would never end.
             Reset::GoOn => return Followed::BackOff(ErrorCode::OffsetOutOfRange),
         };
         done.map_or_else(|e| self.stumbled(&e), |()| Followed::Moved { bytes: 0 })
     }
 
-    /// The leader did not tell its bounds, asked under `leader_epoch`.
+    /// The leader did not return its bounds, queried under `leader_epoch`.
     pub fn bounds_refused(&mut self, leader_epoch: LeaderEpoch, error: ErrorCode) -> Followed {
         let Some(follower) = self.follower_mut() else { return Followed::Stale };
         if !follower.take_bounds(leader_epoch) {
@@ -180,7 +180,7 @@ impl Partition {
         self.follower().is_some_and(Follower::fetches)
     }
 
-    /// Where the next fetch reads from: the log end, but for a log that was begun anew with a batch
+    /// Where the next fetch reads from: the log end, but for a log that was restarted with a batch
     /// whose first records are deleted.
     fn fetch_offset(&self) -> Offset {
         self.log.log_end_offset().max(self.log.log_start_offset())
@@ -191,7 +191,7 @@ impl Partition {
         let last_fetched_epoch = match self.log.latest_epoch(now)? {
             Some(epoch) => epoch,
             None => {
-                // Nothing can tell where such a log parts from the leader's.
+                // Nothing can show where such a log diverges from the leader's.
                 self.truncate(self.high_watermark, Reason::NoLeaderEpoch, now)?;
                 -1
             }
@@ -207,9 +207,9 @@ impl Partition {
         }))
     }
 
-    fn take(&mut self, answer: &FetchedPartition, now: Now) -> Result<Followed, LogError> {
+    fn take(&mut self, result: &FetchedPartition, now: Now) -> Result<Followed, LogError> {
         let before = self.log.log_end_offset();
-        let first = batches(&answer.records).next().and_then(Result::ok);
+        let first = batches(&result.records).next().and_then(Result::ok);
         let straddles =
             first.is_some_and(|(h, _)| h.base_offset < before && h.next_offset() > before);
         if straddles && self.log.intact_end() < before {
@@ -220,7 +220,7 @@ impl Partition {
         }
         if let Some((header, _)) = first
             && straddles
-            && (self.log.is_empty() || before <= answer.log_start)
+            && (self.log.is_empty() || before <= result.log_start)
         {
             // Records were deleted out of the middle of the leader's first batch. This log's records
             // at these offsets are deleted too, and may be those of another leader.
@@ -233,8 +233,8 @@ impl Partition {
             )?;
             return Ok(Followed::Moved { bytes: 0 });
         }
-        let next_epoch = first.map_or(answer.leader_epoch, |(h, _)| h.partition_leader_epoch);
-        if before == answer.log_start && self.may_diverge(next_epoch, now)? {
+        let next_epoch = first.map_or(result.leader_epoch, |(h, _)| h.partition_leader_epoch);
+        if before == result.log_start && self.may_diverge(next_epoch, now)? {
             // The leader has deleted the records that could show a divergence. Producer state from
             // uncommitted batches would outlive them here, and a retry would count as a duplicate.
             let reason = Reason::LeaderLogStart(before);
@@ -250,20 +250,20 @@ impl Partition {
             follower.is_matched = true;
         }
         // Before the append, after which an unconfirmed log would look confirmed.
-        if self.is_tiered() && before == answer.log_start {
-            self.take_marks(answer, now)?;
+        if self.is_tiered() && before == result.log_start {
+            self.take_marks(result, now)?;
         }
-        if !answer.records.is_empty() {
-            let epoch_max = self.epoch_max(answer.leader_epoch);
-            let done = self.log.append_follower(&answer.records, epoch_max, now)?;
+        if !result.records.is_empty() {
+            let epoch_max = self.epoch_max(result.leader_epoch);
+            let done = self.log.append_follower(&result.records, epoch_max, now)?;
             self.rolled |= done.is_some_and(|d| d.rolled);
             self.copied(before, now);
         }
-        self.take_marks(answer, now)?;
+        self.take_marks(result, now)?;
         if self.log.log_end_offset() > before {
-            return Ok(Followed::Moved { bytes: answer.records.len() });
+            return Ok(Followed::Moved { bytes: result.records.len() });
         }
-        // A whole batch that was not taken is of an epoch that metadata has yet to tell of.
+        // A whole batch that was not taken is of an epoch that metadata has yet to report.
         Ok(match first {
             Some(_) => Followed::BackOff(ErrorCode::UnknownLeaderEpoch),
             None => Followed::Same,
@@ -288,14 +288,14 @@ impl Partition {
         Ok(epoch.is_some_and(|epoch| epoch != next_epoch && Some(epoch) != remote_epoch))
     }
 
-    fn take_marks(&mut self, answer: &FetchedPartition, now: Now) -> Result<(), LogError> {
+    fn take_marks(&mut self, result: &FetchedPartition, now: Now) -> Result<(), LogError> {
         let end = self.log.log_end_offset();
         if !self.leads() {
-            self.raise_high_watermark(answer.high_watermark.min(end));
+            self.raise_high_watermark(result.high_watermark.min(end));
         }
-        let log_start = answer.log_start.min(self.high_watermark).min(end);
-        if log_start > self.log.log_start_offset() && !self.keeps_local_copy(answer, now)? {
-            self.log.delete_below(log_start, Reason::LeaderLogStart(answer.log_start), now)?;
+        let log_start = result.log_start.min(self.high_watermark).min(end);
+        if log_start > self.log.log_start_offset() && !self.keeps_local_copy(result, now)? {
+            self.log.delete_below(log_start, Reason::LeaderLogStart(result.log_start), now)?;
             if self.leads() {
                 self.log_start_moved();
             }
@@ -331,7 +331,7 @@ impl Partition {
         }
         self.truncate(to, Reason::Diverged { epoch: leader.epoch, end: leader.end }, now)?;
         if (self.log.log_end_offset(), self.log.latest_epoch(now)?) == (end, epoch) {
-            // Asking again at once would get the same answer.
+            // Retrying at once would get the same response.
             return Ok(Followed::BackOff(ErrorCode::UnknownServerError));
         }
         Ok(Followed::Moved { bytes: 0 })

@@ -1,9 +1,9 @@
-//! One followed partition as its follower sees it: whom it follows, under which epoch, and what an
-//! answer of the leader means. Pure, and without the log: `follow` carries out what is decided here.
-//! Uses `base` and the log's `EpochEnd`.
+//! One followed partition as its follower sees it: whom it follows, under which epoch, and what a
+//! response of the leader means. Pure, and without the log: `follow` carries out what is decided
+//! here. Uses `base` and the log's `EpochEnd`.
 //!
-//! Nothing is cut off by the high watermark: each fetch tells the epoch of the last record that the
-//! follower has, and the leader answers where the logs part (`AbstractFetcherThread.scala`,
+//! Nothing is truncated by the high watermark: each fetch carries the epoch of the last record that
+//! the follower has, and the leader returns where the logs diverge (`AbstractFetcherThread.scala`,
 //! KIP-595). The high watermark decides only for a log that knows no epoch at all.
 
 use bytes::Bytes;
@@ -20,18 +20,18 @@ pub struct FetchPosition {
     pub offset: Offset,
     /// The epoch of its last record; -1 if it knows none.
     pub last_fetched_epoch: LeaderEpoch,
-    /// The epoch of the leader that it asks.
+    /// The epoch of the leader that it fetches from.
     pub current_leader_epoch: LeaderEpoch,
     /// The start of its log.
     pub log_start: Offset,
 }
 
-/// What a leader answered for one partition.
+/// A leader's result for one partition.
 #[derive(Debug, Clone)]
 pub struct FetchedPartition {
-    /// Where the question read from: an answer to another is stale.
+    /// Where the request read from: a response to another is stale.
     pub fetch_offset: Offset,
-    /// The leader epoch of the question.
+    /// The leader epoch of the request.
     pub leader_epoch: LeaderEpoch,
     /// `None`, or why there is nothing.
     pub error: ErrorCode,
@@ -45,10 +45,10 @@ pub struct FetchedPartition {
     pub records: Bytes,
 }
 
-/// Where the leader's log begins and ends, asked for when a fetch was out of its range.
+/// Where the leader's log begins and ends, queried when a fetch was out of its range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderBounds {
-    /// The leader epoch of the question.
+    /// The leader epoch of the request.
     pub leader_epoch: LeaderEpoch,
     /// The leader's log start offset.
     pub start: Offset,
@@ -59,24 +59,24 @@ pub struct LeaderBounds {
 /// What is to be done next for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Followed {
-    /// The answer was to a question of the past: nothing was done.
+    /// The response was to an outdated request: nothing was done.
     Stale,
-    /// The position is as it was: the question stands.
+    /// The position is as it was: the request is still valid.
     Same,
-    /// The position moved: ask again.
+    /// The position moved: fetch again.
     Moved {
         /// Bytes of batches appended; 0 after a truncation.
         bytes: usize,
     },
-    /// Ask the leader for its bounds, and tell them by `Partition::bounded`.
-    AskBounds,
-    /// Ask again after a while: the leader or this broker is not ready yet.
+    /// Query the leader's bounds, and pass them to `Partition::bounded`.
+    QueryBounds,
+    /// Retry after a while: the leader or this broker is not ready yet.
     BackOff(ErrorCode),
-    /// Ask no more until metadata tells of another leader epoch.
+    /// Stop fetching until metadata has another leader epoch.
     Failed(ErrorCode),
 }
 
-/// What an answer asks of the log.
+/// What a result requires of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Nothing.
@@ -85,8 +85,8 @@ pub(super) enum Verdict {
     Take,
     /// Cut the log where it parts from the leader's.
     Diverged(EpochEnd),
-    /// Ask for the leader's bounds.
-    AskBounds,
+    /// Query the leader's bounds.
+    QueryBounds,
     /// Try again after a while.
     BackOff(ErrorCode),
     /// Wait for metadata.
@@ -108,8 +108,8 @@ pub(super) enum Reset {
 enum Phase {
     /// Fetches, or waits to.
     Fetching,
-    /// Was out of the leader's range and asks for its bounds.
-    Asking,
+    /// Was out of the leader's range and queries its bounds.
+    QueryingBounds,
     /// Waits for metadata.
     Failed,
 }
@@ -155,13 +155,13 @@ impl Follower {
 
     /// Whether it may send a fetch.
     #[must_use]
-    pub fn fetches(&self) -> bool {
+    pub(crate) fn fetches(&self) -> bool {
         self.leader.is_some() && self.phase == Phase::Fetching
     }
 
-    /// The leader's high watermark as it was last told; -1 before.
+    /// The leader's high watermark as last reported; -1 before.
     #[must_use]
-    pub fn leader_high_watermark(&self) -> Offset {
+    pub(crate) fn leader_high_watermark(&self) -> Offset {
         self.leader_high_watermark
     }
 
@@ -170,45 +170,45 @@ impl Follower {
         self.phase = Phase::Failed;
     }
 
-    /// What `answer` means for a log that ends at `log_end`.
-    pub(super) fn judge(&mut self, answer: &FetchedPartition, log_end: Offset) -> Verdict {
-        let current = answer.leader_epoch == self.leader_epoch;
-        if !self.fetches() || !current || answer.fetch_offset != log_end {
+    /// What `result` means for a log that ends at `log_end`.
+    pub(super) fn judge(&mut self, result: &FetchedPartition, log_end: Offset) -> Verdict {
+        let current = result.leader_epoch == self.leader_epoch;
+        if !self.fetches() || !current || result.fetch_offset != log_end {
             return Verdict::Stale;
         }
-        match answer.error {
+        match result.error {
             ErrorCode::None => {
-                if let Some(at) = answer.diverging {
+                if let Some(at) = result.diverging {
                     return if at.end >= 0 {
                         Verdict::Diverged(at)
                     } else {
                         Verdict::BackOff(ErrorCode::UnknownServerError)
                     };
                 }
-                self.leader_high_watermark = answer.high_watermark;
+                self.leader_high_watermark = result.high_watermark;
                 self.is_refused = false;
                 Verdict::Take
             }
             ErrorCode::OffsetOutOfRange => {
-                self.phase = Phase::Asking;
-                Verdict::AskBounds
+                self.phase = Phase::QueryingBounds;
+                Verdict::QueryBounds
             }
             error => self.refused(error),
         }
     }
 
-    /// Whether bounds that were asked for under `leader_epoch` still matter; the follower fetches
+    /// Whether bounds that were queried under `leader_epoch` still matter; the follower fetches
     /// again once they are dealt with.
     pub(super) fn take_bounds(&mut self, leader_epoch: LeaderEpoch) -> bool {
-        let matters = self.phase == Phase::Asking && leader_epoch == self.leader_epoch;
+        let matters = self.phase == Phase::QueryingBounds && leader_epoch == self.leader_epoch;
         if matters {
             self.phase = Phase::Fetching;
         }
         matters
     }
 
-    /// What a refusal of the leader means. A leader that knows a newer epoch is not asked again:
-    /// metadata will tell. Everything else passes.
+    /// What an error from the leader means. A leader that knows a newer epoch is not retried:
+    /// metadata will follow. Everything else passes.
     pub(super) fn refused(&mut self, error: ErrorCode) -> Verdict {
         self.is_refused = true;
         if error == ErrorCode::FencedLeaderEpoch {
@@ -221,7 +221,7 @@ impl Follower {
 
 /// Where to cut a log that ends at `log_end` and parts from the leader's: `leader` is the end of an
 /// epoch there, `own` the end here of the largest epoch that is not above it. An epoch that is not
-/// known here is cut back to the one before it; the next answer tells the rest.
+/// known here is truncated to the one before it; the next response decides the rest.
 pub(in crate::replica) fn truncation(
     leader: EpochEnd,
     own: Option<EpochEnd>,
@@ -251,7 +251,7 @@ pub(super) fn reset(bounds: LeaderBounds, log_end: Offset) -> Reset {
 mod tests {
     use super::*;
 
-    fn answer(fetch_offset: Offset, leader_epoch: LeaderEpoch) -> FetchedPartition {
+    fn fetched_partition(fetch_offset: Offset, leader_epoch: LeaderEpoch) -> FetchedPartition {
         FetchedPartition {
             fetch_offset,
             leader_epoch,
@@ -264,7 +264,7 @@ mod tests {
     }
 
     fn failed(error: ErrorCode) -> FetchedPartition {
-        FetchedPartition { error, ..answer(10, 3) }
+        FetchedPartition { error, ..fetched_partition(10, 3) }
     }
 
     fn follower() -> Follower {
@@ -278,11 +278,15 @@ mod tests {
     #[test]
     fn only_the_answer_to_the_last_question_counts() {
         let mut f = follower();
-        assert_eq!(f.judge(&answer(10, 3), 10), Verdict::Take);
+        assert_eq!(f.judge(&fetched_partition(10, 3), 10), Verdict::Take);
         assert_eq!(f.leader_high_watermark(), 7);
-        assert_eq!(f.judge(&answer(9, 3), 10), Verdict::Stale, "another position");
-        assert_eq!(f.judge(&answer(10, 2), 10), Verdict::Stale, "an older epoch");
-        assert_eq!(Follower::new(None, 3).judge(&answer(10, 3), 10), Verdict::Stale, "no leader");
+        assert_eq!(f.judge(&fetched_partition(9, 3), 10), Verdict::Stale, "another position");
+        assert_eq!(f.judge(&fetched_partition(10, 2), 10), Verdict::Stale, "an older epoch");
+        assert_eq!(
+            Follower::new(None, 3).judge(&fetched_partition(10, 3), 10),
+            Verdict::Stale,
+            "no leader"
+        );
     }
 
     #[test]
@@ -304,13 +308,13 @@ mod tests {
         let fenced = ErrorCode::FencedLeaderEpoch;
         assert_eq!(f.judge(&failed(fenced), 10), Verdict::Fail(fenced));
         assert!(!f.fetches());
-        assert_eq!(f.judge(&answer(10, 3), 10), Verdict::Stale);
+        assert_eq!(f.judge(&fetched_partition(10, 3), 10), Verdict::Stale);
     }
 
     #[test]
     fn out_of_range_asks_for_bounds_once() {
         let mut f = follower();
-        assert_eq!(f.judge(&failed(ErrorCode::OffsetOutOfRange), 10), Verdict::AskBounds);
+        assert_eq!(f.judge(&failed(ErrorCode::OffsetOutOfRange), 10), Verdict::QueryBounds);
         assert!(!f.fetches());
         let again = f.judge(&failed(ErrorCode::OffsetOutOfRange), 10);
         assert_eq!(again, Verdict::Stale, "an answer that was on its way");
@@ -322,10 +326,10 @@ mod tests {
     #[test]
     fn a_divergence_is_passed_on_unless_it_makes_no_sense() {
         let mut f = follower();
-        let parted = FetchedPartition { diverging: Some(end(2, 8)), ..answer(10, 3) };
+        let parted = FetchedPartition { diverging: Some(end(2, 8)), ..fetched_partition(10, 3) };
         assert_eq!(f.judge(&parted, 10), Verdict::Diverged(end(2, 8)));
         assert_eq!(f.leader_high_watermark(), -1, "its marks say nothing");
-        let broken = FetchedPartition { diverging: Some(end(2, -1)), ..answer(10, 3) };
+        let broken = FetchedPartition { diverging: Some(end(2, -1)), ..fetched_partition(10, 3) };
         assert!(matches!(f.judge(&broken, 10), Verdict::BackOff(_)));
     }
 
@@ -334,7 +338,7 @@ mod tests {
         // The epoch is known on both sides: the shorter of the two.
         assert_eq!(truncation(end(2, 8), Some(end(2, 6)), 10), 6);
         assert_eq!(truncation(end(2, 5), Some(end(2, 6)), 10), 5);
-        // Not known here: back to the end of the one before, and ask again.
+        // Not known here: back to the end of the one before, and fetch again.
         assert_eq!(truncation(end(3, 8), Some(end(2, 6)), 10), 6);
         // Below all that is known here.
         assert_eq!(truncation(end(1, 8), None, 10), 8);

@@ -91,14 +91,14 @@ impl Partition {
         let next = handover.step(&view, now.mono, out);
 
         self.handover.take_if(|handover| next.is_none() && !handover.has_reassignment());
-        self.release_held(now.mono);
+        self.release_delayed_acks(now.mono);
         Ok(next)
     }
 
     /// What the running followers that could succeed this leader lack.
     pub(in crate::replica) fn shortfall_of_heirs(&mut self, now: Mono) -> Option<Shortfall> {
-        let (leader, standing) = self.standing(now)?;
-        let heirs: Vec<_> = leader.heirs(&standing).copied().collect();
+        let (leader, view) = self.leader_with_view(now)?;
+        let heirs: Vec<_> = leader.heirs(&view).copied().collect();
         self.shortfall(&heirs)
     }
 

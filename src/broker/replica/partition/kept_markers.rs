@@ -1,7 +1,7 @@
 //! A leader of a restored topic writes the markers that it missed while it was deleted, before any
 //! other batch: see `metadata/kept_markers`.
 
-use super::{Partition, Refusal, Role};
+use super::{ApiError, Partition, Role};
 use crate::{
     base::{ErrorCode, Now},
     log::Origin,
@@ -22,7 +22,7 @@ impl Partition {
     }
 
     /// Ends the transactions that are still open from before a deletion.
-    pub(in crate::replica) fn write_kept_markers(&mut self, now: Now) -> Result<(), Refusal> {
+    pub(in crate::replica) fn write_kept_markers(&mut self, now: Now) -> Result<(), ApiError> {
         let lacks = self.leader().is_some_and(|leader| leader.lacks_markers);
         let Some(topic) = self.log.topic_id().filter(|_| lacks) else { return Ok(()) };
         for marker in self.brokers.kept_markers().of(topic) {
@@ -37,7 +37,7 @@ impl Partition {
     }
 
     /// Whether the producer's transaction is open, and has written nothing since that deletion.
-    fn awaits(&mut self, marker: &KeptMarker, now: Now) -> Result<bool, Refusal> {
+    fn awaits(&mut self, marker: &KeptMarker, now: Now) -> Result<bool, ApiError> {
         let end = self.log.end_offset_for(marker.last_epoch, now)?.map_or(-1, |epoch| epoch.end);
         Ok(self.log.producer(marker.producer_id, now)?.is_some_and(|producer| {
             let last = producer.batches().last().map(|batch| batch.last_offset);
@@ -46,7 +46,7 @@ impl Partition {
         }))
     }
 
-    fn write_kept(&mut self, kept: &KeptMarker, now: Now) -> Result<(), Refusal> {
+    fn write_kept(&mut self, kept: &KeptMarker, now: Now) -> Result<(), ApiError> {
         let KeptMarker { producer_id, producer_epoch, commit, transaction_version, .. } = *kept;
         let marker = EndTxnMarker { commit, coordinator_epoch: kept.coordinator_epoch };
         let batch = Validated::built(marker.batch(producer_id, producer_epoch, now.wall_ms));

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 
 use super::{
-    Committed, Isolation, Marks, Partition, Reading, Receipt, Refusal, Role, Served,
+    ApiError, Committed, Isolation, Marks, Partition, Reading, Receipt, Role, Served,
     gaps::Gaps,
-    leader::{FollowerAt, IsrAnswer, IsrNext, IsrProposal, Leader, Standing},
+    leader::{CommittedIsr, FollowerAt, IsrNext, IsrProposal, Leader, LeaderView},
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, Offset, mutant},
@@ -30,7 +30,7 @@ pub struct Producer {
     pub may_skip_batches: bool,
 }
 
-/// What a follower asks of one partition.
+/// What a follower requests from one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerRead {
     /// Who fetches.
@@ -49,13 +49,13 @@ pub struct FollowerRead {
     pub max_bytes: usize,
     /// Whether a first batch that is longer comes all the same.
     pub at_least_one: bool,
-    /// Whether reading may wait for the disk; if not, [`Found::cold`] tells where it would.
+    /// Whether reading may wait for the disk; if not, [`Found::cold`] shows where it would.
     pub may_wait: bool,
 }
 
 impl Partition {
     /// Becomes the leader, or goes on with a changed ISR. Metadata that is older than what the controller
-    /// answered in the meantime changes nothing.
+    /// returned in the meantime changes nothing.
     pub fn lead(&mut self, registration: &PartitionRegistration, now: Now) {
         let same_epoch = self.leads() && registration.leader_epoch == self.leader_epoch;
         if registration.partition_epoch < self.partition_epoch {
@@ -165,7 +165,7 @@ impl Partition {
     /// batch that begins a transaction here.
     ///
     /// # Errors
-    /// What the client is told; nothing was written. `InvalidTxnState` if the batch would begin a
+    /// The client's error; nothing was written. `InvalidTxnState` if the batch would begin a
     /// transaction without a guard.
     pub fn produce(
         &mut self,
@@ -175,7 +175,7 @@ impl Partition {
         api_version: i16,
         now: Now,
         scratch: &mut Scratch,
-    ) -> Result<Receipt, Refusal> {
+    ) -> Result<Receipt, ApiError> {
         let acks = if acks_all { Acks::All } else { Acks::Leader };
         let producer = Producer { guard, acks, api_version, may_skip_batches: true };
         let context = self.admit(producer, now)?;
@@ -188,7 +188,7 @@ impl Partition {
         &mut self,
         producer: Producer,
         now: Now,
-    ) -> Result<ProduceContext, Refusal> {
+    ) -> Result<ProduceContext, ApiError> {
         self.check_append(producer.acks == Acks::All)?;
         self.check_cut_off(now.mono)?;
         self.check_last_point()?;
@@ -203,7 +203,7 @@ impl Partition {
         producer: Producer,
         batch: &Validated,
         now: Now,
-    ) -> Result<Receipt, Refusal> {
+    ) -> Result<Receipt, ApiError> {
         self.check_producer_is_known(&batch.header, now)?;
         if producer.may_skip_batches {
             self.check_gap(&batch.header, now)?;
@@ -211,7 +211,7 @@ impl Partition {
         self.append(batch, Origin::Client(producer.guard), now)
     }
 
-    fn check_gap(&mut self, batch: &BatchHeader, now: Now) -> Result<(), Refusal> {
+    fn check_gap(&mut self, batch: &BatchHeader, now: Now) -> Result<(), ApiError> {
         if !batch.has_producer_id() || !self.gaps.are_expected(now.mono) {
             return Ok(());
         }
@@ -222,7 +222,7 @@ impl Partition {
             "the leader has changed and lacks the batch before sequence {}: retry both, in order",
             batch.base_sequence
         );
-        Err(Refusal { message: Some(message), ..ErrorCode::NotLeaderOrFollower.into() })
+        Err(ApiError { message: Some(message), ..ErrorCode::NotLeaderOrFollower.into() })
     }
 
     /// Appends a batch that this broker built: of a coordinator.
@@ -235,7 +235,7 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         origin: Origin,
         now: Now,
-    ) -> Result<Receipt, Refusal> {
+    ) -> Result<Receipt, ApiError> {
         if leader_epoch != self.leader_epoch {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
@@ -263,7 +263,7 @@ impl Partition {
         batch: &Validated,
         origin: Origin,
         now: Now,
-    ) -> Result<Receipt, Refusal> {
+    ) -> Result<Receipt, ApiError> {
         let old_end = self.log.log_end_offset();
         let (bytes, header) = (&batch.batch, &batch.header);
         let done = self.log.append_leader(bytes, header, self.leader_epoch, origin, now)?;
@@ -284,19 +284,19 @@ impl Partition {
         })
     }
 
-    /// Raises the high watermark as far as the maximal ISR has come, and tells who waits. While the
-    /// ISR is below `min.insync.replicas` it stays, with eligible leader replicas or without
-    /// (`Partition.maybeIncrementLeaderHW`, KIP-966): who is told of an offset is told under the
+    /// Raises the high watermark as far as the maximal ISR has come, and notifies waiters. While
+    /// the ISR is below `min.insync.replicas` it stays, with eligible leader replicas or without
+    /// (`Partition.maybeIncrementLeaderHW`, KIP-966): an offset is acknowledged under the
     /// same lock by as many as it takes. Kafka looks at the ISR once more after that
-    /// (`checkEnoughReplicasReachOffset`) and answers NOT_ENOUGH_REPLICAS_AFTER_APPEND if it shrank
+    /// (`checkEnoughReplicasReachOffset`) and returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if it shrank
     /// in between; here is no between.
     pub fn advance(&mut self, now: Mono) {
-        let Some((leader, standing)) = self.standing(now) else { return };
-        if let Some(reached) = leader.reached(&standing) {
+        let Some((leader, view)) = self.leader_with_view(now) else { return };
+        if let Some(reached) = leader.reached(&view) {
             self.raise_high_watermark(reached);
         }
-        self.release_held(now);
-        self.tell_deleted();
+        self.release_delayed_acks(now);
+        self.notify_deleted();
     }
 
     /// Below which offset no live replica has records any more; `None` if another broker leads.
@@ -323,7 +323,7 @@ impl Partition {
         Some(receiver)
     }
 
-    pub(super) fn tell_deleted(&mut self) {
+    pub(super) fn notify_deleted(&mut self) {
         if self.deleted.is_empty() {
             return;
         }
@@ -333,7 +333,7 @@ impl Partition {
         }
     }
 
-    pub(super) fn standing(&mut self, now: Mono) -> Option<(&mut Leader, Standing<'_>)> {
+    pub(super) fn leader_with_view(&mut self, now: Mono) -> Option<(&mut Leader, LeaderView<'_>)> {
         // The log start offset of a tiered partition is in the metadata, which every replica has.
         let required_start = if self.is_tiered() { 0 } else { self.log.log_start_offset() };
         let Role::Leader(leader) = &mut self.role else { return None };
@@ -344,7 +344,7 @@ impl Partition {
             leader.learn_log_end(end);
         }
         let durable = self.settings.durable() && !mutant(Mutant::AckBeforeSync);
-        let standing = Standing {
+        let view = LeaderView {
             end,
             own: if durable { self.log.flushed_offset() } else { end },
             high_watermark: self.high_watermark,
@@ -353,28 +353,28 @@ impl Partition {
             brokers: &self.brokers,
             now,
         };
-        Some((leader, standing))
+        Some((leader, view))
     }
 
-    /// Serves a follower's fetch and notes how far the follower is. An answer that says where the
+    /// Serves a follower's fetch and notes how far the follower is. A response that says where the
     /// logs diverge notes nothing.
     ///
     /// # Errors
     /// `NotLeaderOrFollower`, `FencedLeaderEpoch`, `UnknownLeaderEpoch`: the follower looks at the
     /// metadata again. `OffsetOutOfRange`: it has to begin elsewhere. Storage errors.
-    pub fn fetch_as_follower(&mut self, read: &FollowerRead, now: Now) -> Result<Served, Refusal> {
-        let got = self.read_as_follower(read, now)?;
-        self.note_fetch(read, got, now)
+    pub fn fetch_as_follower(&mut self, read: &FollowerRead, now: Now) -> Result<Served, ApiError> {
+        let received = self.read_as_follower(read, now)?;
+        self.note_fetch(read, received, now)
     }
 
-    /// Notes how far the follower is that `got` was read for.
+    /// Notes how far the follower is that `received` was read for.
     pub(in crate::replica) fn note_fetch(
         &mut self,
         read: &FollowerRead,
-        mut got: Served,
+        mut received: Served,
         now: Now,
-    ) -> Result<Served, Refusal> {
-        if got.diverging.is_none()
+    ) -> Result<Served, ApiError> {
+        if received.diverging.is_none()
             && let Role::Leader(leader) = &mut self.role
         {
             let at = FollowerAt {
@@ -385,9 +385,10 @@ impl Partition {
             };
             leader.fetched(&at, self.log.log_end_offset(), now.mono);
             self.advance(now.mono);
-            got.found.marks = Marks { log_start: got.found.marks.log_start, ..self.marks(now)? };
+            received.found.marks =
+                Marks { log_start: received.found.marks.log_start, ..self.marks(now)? };
         }
-        Ok(got)
+        Ok(received)
     }
 
     /// As [`Partition::fetch_as_follower`], but notes nothing: for a fetch that has waited, whose
@@ -395,7 +396,11 @@ impl Partition {
     ///
     /// # Errors
     /// As there.
-    pub fn read_as_follower(&mut self, read: &FollowerRead, now: Now) -> Result<Served, Refusal> {
+    pub(crate) fn read_as_follower(
+        &mut self,
+        read: &FollowerRead,
+        now: Now,
+    ) -> Result<Served, ApiError> {
         self.serve_follower(read, &mut Cursor::default(), now)
     }
 
@@ -404,7 +409,7 @@ impl Partition {
         read: &FollowerRead,
         cursor: &mut Cursor,
         now: Now,
-    ) -> Result<Served, Refusal> {
+    ) -> Result<Served, ApiError> {
         self.check_leader(read.current_leader_epoch)?;
         if let Role::Leader(leader) = &self.role {
             let knows_epoch = read.current_leader_epoch >= 0;
@@ -428,26 +433,26 @@ impl Partition {
         Ok(served)
     }
 
-    /// What this leader asks the controller for now, if anything. It counts as sent: the answer
-    /// goes to [`Partition::isr_answered`].
+    /// What this leader proposes to the controller now, if anything. It counts as sent: the reply
+    /// goes to [`Partition::on_isr_response`].
     pub fn isr_proposal(&mut self, now: Now) -> Option<IsrProposal> {
         let partition_epoch = self.partition_epoch;
-        let (leader, standing) = self.standing(now.mono)?;
-        leader.propose(partition_epoch, &standing)
+        let (leader, view) = self.leader_with_view(now.mono)?;
+        leader.propose(partition_epoch, &view)
     }
 
-    /// The controller answered `proposal`, or nobody did (an error that is not the controller's
-    /// decision). Tells whether [`Partition::isr_proposal`] should be asked again after a pause.
-    pub fn isr_answered(
+    /// The controller replied to `proposal`, or nobody did (an error that is not the controller's
+    /// decision). Returns whether [`Partition::isr_proposal`] should be called again after a pause.
+    pub fn on_isr_response(
         &mut self,
         proposal: &IsrProposal,
-        answer: Result<IsrAnswer, ErrorCode>,
+        result: Result<CommittedIsr, ErrorCode>,
         now: Now,
     ) -> bool {
         let Role::Leader(leader) = &mut self.role else { return false };
-        match leader.answered(proposal, answer) {
+        match leader.on_response(proposal, result) {
             IsrNext::Wait => false,
-            IsrNext::AskAgain => {
+            IsrNext::RetryLater => {
                 // The high watermark may have been waiting for a follower that was rejected.
                 self.advance(now.mono);
                 true
@@ -465,31 +470,32 @@ impl Partition {
 
     /// Whether a proposal is due that need not wait for a follower to lag for too long.
     pub fn wants_proposal(&mut self, now: Now) -> bool {
-        self.standing(now.mono).is_some_and(|(leader, standing)| leader.is_due(&standing))
+        self.leader_with_view(now.mono).is_some_and(|(leader, view)| leader.is_due(&view))
     }
 
     /// Whether time alone may change something, and nobody looks after that yet; from now on
     /// somebody does, who calls [`Partition::look_after`].
     pub fn begins_to_lag(&mut self, now: Now) -> bool {
-        let Some((leader, standing)) = self.standing(now.mono) else { return false };
-        !leader.is_watched() && leader.lags(&standing) && {
+        let Some((leader, view)) = self.leader_with_view(now.mono) else { return false };
+        !leader.is_watched() && leader.lags(&view) && {
             leader.set_watched(true);
             true
         }
     }
 
     /// Looks at what time has changed: the high watermark may no longer have to wait for a
-    /// follower. Tells whether to look again; [`Partition::isr_proposal`] tells who has to leave.
+    /// follower. Returns whether to check again; [`Partition::isr_proposal`] returns who has to
+    /// leave.
     pub fn look_after(&mut self, now: Now) -> bool {
         self.advance(now.mono);
-        let Some((leader, standing)) = self.standing(now.mono) else { return false };
-        let lags = leader.lags(&standing);
+        let Some((leader, view)) = self.leader_with_view(now.mono) else { return false };
+        let lags = leader.lags(&view);
         leader.set_watched(lags);
         lags
     }
 
     /// The replica in `rack` that a consumer at `offset` should rather read from (KIP-392,
-    /// `RackAwareReplicaSelector`): `None` for the leader. `rack_of` tells a broker's rack.
+    /// `RackAwareReplicaSelector`): `None` for the leader. `rack_of` returns a broker's rack.
     pub fn nearest_replica<'a>(
         &self,
         offset: Offset,

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use super::{Partition, leader::IsrAnswer};
+use super::{Partition, leader::CommittedIsr};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
     log::{FileCache, Log, LogConfig, LogDir, LogInit, Recovery, integrity::Expected},
@@ -141,8 +141,8 @@ fn after_its_own_shrink_of_a_cancelled_move_a_leader_waits_to_see_the_elr() {
 
         let later = Now { mono: Mono(0).after_ms(60_000), wall_ms: 60_000 };
         let proposal = partition.isr_proposal(later).unwrap();
-        let answer = IsrAnswer { leader_epoch: 1, partition_epoch: 2, isr: ids(&[1]) };
-        partition.isr_answered(&proposal, Ok(answer), later);
+        let result = CommittedIsr { leader_epoch: 1, partition_epoch: 2, isr: ids(&[1]) };
+        partition.on_isr_response(&proposal, Ok(result), later);
         assert_eq!(partition.high_watermark(), 0);
 
         partition.lead(&reverting(&[1], &elr, 2), later);
@@ -172,7 +172,7 @@ fn a_producer_whose_last_batch_may_be_corrupt_waits_for_the_repair() {
         let now = Now { mono: Mono(0).after(Duration::from_secs(seconds)), wall_ms: 0 };
         let done =
             partition.produce(&batch.bytes().into(), None, true, 11, now, &mut Default::default());
-        done.map(|receipt| receipt.base_offset).map_err(|refusal| refusal.code)
+        done.map(|receipt| receipt.base_offset).map_err(|rejection| rejection.code)
     };
     assert_eq!(produce(Batch::of(2, 10, 0).by(7, 0, 0), 1), Err(ErrorCode::KafkaStorageError));
     assert_eq!(produce(Batch::of(2, 10, 0), 1), Ok(2), "without idempotence");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::leader::{FollowerAt, IsrAnswer, IsrNext, IsrProposal, Leader, Standing};
+use super::leader::{CommittedIsr, FollowerAt, IsrNext, IsrProposal, Leader, LeaderView};
 use crate::{
     base::{ErrorCode, Mono, NodeId, Offset, Uuid},
     metadata::{LeaderRecoveryState, PartitionRegistration, topics::Exceptional},
@@ -32,9 +32,9 @@ fn at(secs: u64) -> Mono {
     Mono(0).after(Duration::from_secs(secs))
 }
 
-fn when(brokers: &Brokers, end: Offset, high_watermark: Offset, secs: u64) -> Standing<'_> {
+fn when(brokers: &Brokers, end: Offset, high_watermark: Offset, secs: u64) -> LeaderView<'_> {
     let (own, now) = (end, at(secs));
-    Standing { end, own, high_watermark, min_isr: 1, lag_max: LAG, brokers, now }
+    LeaderView { end, own, high_watermark, min_isr: 1, lag_max: LAG, brokers, now }
 }
 
 fn fetch(leader: &mut Leader, id: i32, offset: Offset, end: Offset, secs: u64) {
@@ -47,8 +47,8 @@ fn isr(proposal: Option<&IsrProposal>) -> Vec<(i32, i64)> {
     proposal.map_or(vec![], |p| p.isr.iter().map(|(id, epoch)| (id.0, *epoch)).collect())
 }
 
-fn committed(isr: &[i32], partition_epoch: i32) -> IsrAnswer {
-    IsrAnswer { leader_epoch: 5, partition_epoch, isr: ids(isr) }
+fn committed(isr: &[i32], partition_epoch: i32) -> CommittedIsr {
+    CommittedIsr { leader_epoch: 5, partition_epoch, isr: ids(isr) }
 }
 
 #[test]
@@ -65,18 +65,18 @@ fn a_proposal_widens_what_the_high_watermark_waits_for_until_it_is_answered() {
     assert_eq!(leader.reached(&when(&all, 130, 100, 900)), Some(100), "KIP-497");
     assert_eq!(leader.propose(0, &when(&all, 110, 100, 2)), None, "one at a time");
     let proposal = proposal.unwrap();
-    let busy = leader.answered(&proposal, Err(ErrorCode::RequestTimedOut));
-    assert_eq!(busy, IsrNext::AskAgain);
+    let busy = leader.on_response(&proposal, Err(ErrorCode::RequestTimedOut));
+    assert_eq!(busy, IsrNext::RetryLater);
     assert_eq!(leader.reached(&when(&all, 130, 100, 900)), Some(100), "nobody knows");
     assert_eq!(leader.propose(0, &when(&all, 999, 0, 3)), Some(proposal.clone()), "the same");
-    let refused = leader.answered(&proposal, Err(ErrorCode::IneligibleReplica));
-    assert_eq!(refused, IsrNext::AskAgain);
+    let refused = leader.on_response(&proposal, Err(ErrorCode::IneligibleReplica));
+    assert_eq!(refused, IsrNext::RetryLater);
     assert_eq!(leader.reached(&when(&all, 130, 100, 900)), Some(130));
     let again = leader.propose(0, &when(&all, 110, 100, 4)).unwrap();
-    let old =
-        leader.answered(&IsrProposal { partition_epoch: 9, ..again.clone() }, Err(ErrorCode::None));
+    let old = leader
+        .on_response(&IsrProposal { partition_epoch: 9, ..again.clone() }, Err(ErrorCode::None));
     assert_eq!(old, IsrNext::Wait, "the answer to another question");
-    let done = leader.answered(&again, Ok(committed(&[1, 2], 1)));
+    let done = leader.on_response(&again, Ok(committed(&[1, 2], 1)));
     assert_eq!((done, leader.isr()), (IsrNext::Committed(1), &ids(&[1, 2])[..]));
     assert_eq!(leader.reached(&when(&all, 130, 100, 900)), Some(100));
 }
@@ -87,7 +87,7 @@ fn a_leader_whose_knowledge_is_old_waits_for_metadata() {
     let mut leader = Leader::new(ME, &registered(&[1], 5), 0, at(0));
     fetch(&mut leader, 2, 0, 0, 1);
     let proposal = leader.propose(0, &when(&all, 0, 0, 1)).unwrap();
-    let next = leader.answered(&proposal, Err(ErrorCode::InvalidUpdateVersion));
+    let next = leader.on_response(&proposal, Err(ErrorCode::InvalidUpdateVersion));
     assert_eq!(next, IsrNext::Wait);
     assert_eq!(leader.propose(0, &when(&all, 0, 0, 2)), None);
     assert_eq!(leader.reached(&when(&all, 9, 0, 2)), Some(0), "it may be committed");
@@ -138,7 +138,7 @@ fn who_lags_for_too_long_leaves() {
     let proposal = leader.propose(0, &when(&all, 12, 0, 1031));
     assert_eq!(isr(proposal.as_ref()), [(1, -1), (2, 20)]);
     assert_eq!(leader.reached(&when(&all, 12, 0, 1031)), Some(6), "not before it is committed");
-    let done = leader.answered(&proposal.unwrap(), Ok(committed(&[1, 2], 1)));
+    let done = leader.on_response(&proposal.unwrap(), Ok(committed(&[1, 2], 1)));
     assert_eq!(done, IsrNext::Committed(1));
     assert_eq!(leader.reached(&when(&all, 12, 0, 1031)), Some(7));
 }
@@ -152,9 +152,9 @@ fn a_follower_about_to_join_is_waited_for_but_not_below_min_insync_replicas() {
     fetch(&mut leader, 2, 50, 60, 2);
     assert_eq!(leader.reached(&when(&all, 60, 50, 2)), Some(50), "it had all a second ago");
     assert_eq!(leader.reached(&when(&brokers(&[]), 60, 50, 2)), Some(60), "it is fenced");
-    let two = Standing { min_isr: 2, ..when(&all, 60, 50, 2) };
+    let two = LeaderView { min_isr: 2, ..when(&all, 60, 50, 2) };
     assert_eq!(leader.reached(&two), None);
-    let many = Standing { min_isr: 9, ..when(&all, 60, 50, 2) };
+    let many = LeaderView { min_isr: 9, ..when(&all, 60, 50, 2) };
     assert_eq!(leader.min_isr(many.min_isr), 3);
 }
 
@@ -175,8 +175,8 @@ fn a_new_epoch_forgets_times_and_a_new_leader_forgets_offsets() {
     let proposal = leader.propose(2, &when(&all, 12, 0, 200)).unwrap();
     assert_eq!(proposal.recovery, LeaderRecoveryState::Recovered);
     assert_eq!(isr(Some(&proposal)), [(1, -1)]);
-    let done = IsrAnswer { leader_epoch: 7, ..committed(&[1], 3) };
-    assert_eq!(leader.answered(&proposal, Ok(done)), IsrNext::Committed(3));
+    let done = CommittedIsr { leader_epoch: 7, ..committed(&[1], 3) };
+    assert_eq!(leader.on_response(&proposal, Ok(done)), IsrNext::Committed(3));
     assert_eq!(leader.propose(3, &when(&all, 12, 0, 200)), None);
 }
 
@@ -184,13 +184,13 @@ fn a_new_epoch_forgets_times_and_a_new_leader_forgets_offsets() {
 fn a_leader_that_hears_none_of_those_it_waits_for() {
     let mut leader = Leader::new(ME, &registered(&[1, 2, 3], 5), 100, at(0));
     let silence = Duration::from_secs(3);
-    assert!(!leader.hears_nobody(at(2), silence), "a leader begins with everybody heard");
+    assert!(!leader.rivals_are_silent(0, at(2), silence), "a leader begins with everybody heard");
     fetch(&mut leader, 3, 90, 100, 4);
-    assert!(!leader.hears_nobody(at(7), silence), "one is enough");
-    assert!(leader.hears_nobody(at(8), silence));
+    assert!(!leader.rivals_are_silent(0, at(7), silence), "one is enough");
+    assert!(leader.rivals_are_silent(0, at(8), silence));
     let mut alone = Leader::new(ME, &registered(&[1], 5), 100, at(0));
     fetch(&mut alone, 2, 100, 100, 0);
-    assert!(!alone.hears_nobody(at(60), silence), "it waits for nobody");
+    assert!(!alone.rivals_are_silent(0, at(60), silence), "it waits for nobody");
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn the_replicas_of_a_cancelled_reassignment_do_not_raise_min_insync_replicas() {
     leader.update(&p, 50, at(1));
     assert_eq!(leader.min_isr(2), 1);
     let nobody = brokers(&[]);
-    assert_eq!(leader.reached(&Standing { min_isr: 2, ..when(&nobody, 60, 50, 2) }), Some(60));
+    assert_eq!(leader.reached(&LeaderView { min_isr: 2, ..when(&nobody, 60, 50, 2) }), Some(60));
 }
 
 #[test]
@@ -242,9 +242,9 @@ fn a_fenced_follower_is_an_heir_until_the_proposal_that_adds_it_is_answered() {
     let proposal = leader.propose(0, &when(&brokers(&[(1, 10), (2, 20)]), 100, 100, 1)).unwrap();
 
     let fenced = brokers(&[(1, 10)]);
-    let standing = when(&fenced, 110, 100, 2);
-    assert_eq!(leader.heirs(&standing).map(|r| r.id).collect::<Vec<_>>(), ids(&[2]));
+    let view = when(&fenced, 110, 100, 2);
+    assert_eq!(leader.heirs(&view).map(|r| r.id).collect::<Vec<_>>(), ids(&[2]));
 
-    leader.answered(&proposal, Err(ErrorCode::IneligibleReplica));
-    assert_eq!(leader.heirs(&standing).count(), 0);
+    leader.on_response(&proposal, Err(ErrorCode::IneligibleReplica));
+    assert_eq!(leader.heirs(&view).count(), 0);
 }

@@ -294,9 +294,9 @@ impl Partition {
             let overlaps = remote.log_start.max(offsets.start) < remote.log_end.min(offsets.end);
             if overlaps || remote.log_start < 0 {
                 // One whose log directory has failed never says what it has, and cannot be elected.
-                let will_tell =
+                let will_report =
                     overlaps || self.leader().is_some_and(|l| l.isr().contains(&remote.id));
-                if will_tell && self.brokers.is_alive(remote.id) {
+                if will_report && self.brokers.is_alive(remote.id) {
                     return FollowerCopy::On(remote.id);
                 }
                 found = FollowerCopy::Down(remote.id);

@@ -6,7 +6,7 @@
 //!   does not begin in the log before clients write here.
 //! * What was read there is committed there: only the replicas here decide the high watermark.
 
-use super::{Partition, Refusal, Role, follower::Follower};
+use super::{ApiError, Partition, Role, follower::Follower};
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Now, Offset},
     log::Origin,
@@ -15,8 +15,8 @@ use crate::{
 };
 
 impl Partition {
-    /// Follows this leader of the source, in its epoch there; nobody if `None`. Tells whether fetching
-    /// begins anew, or ends. Only a leader of a copy follows anybody there.
+    /// Follows this leader of the source, in its epoch there; nobody if `None`. Returns whether
+    /// fetching restarts or ends. Only a leader of a copy follows anybody there.
     pub fn mirror(&mut self, source: Option<(NodeId, LeaderEpoch)>) -> bool {
         let source = source.filter(|_| self.leads() && self.settings.writers == Writers::Source);
         let known = self.upstream.as_ref().map(|f| (f.leader(), f.leader_epoch()));
@@ -29,7 +29,7 @@ impl Partition {
 
     /// The leader that it follows: of this cluster, or the one at the source of a copy.
     #[must_use]
-    pub fn asks(&self, from_source: bool) -> Option<NodeId> {
+    pub(crate) fn fetch_source(&self, from_source: bool) -> Option<NodeId> {
         if from_source { self.upstream.as_ref()?.leader() } else { self.follows() }
     }
 
@@ -92,7 +92,7 @@ impl Partition {
         }
     }
 
-    /// Who writes is told by the settings, and was `before`.
+    /// The settings have the new writers; the old ones are `before`.
     pub(super) fn writers_changed(&mut self, before: Writers) {
         if self.settings.writers != Writers::Source {
             self.upstream = None;
@@ -104,32 +104,24 @@ impl Partition {
     }
 
     /// Whether clients may write.
-    pub(super) fn check_writers(&self) -> Result<(), Refusal> {
+    pub(super) fn check_writers(&self) -> Result<(), ApiError> {
         if self.settings.writers == Writers::Clients {
             return Ok(());
         }
         let text = "The topic is a read-only mirror topic: produce to the source cluster until \
              vltava mirror promote has finished.";
         let message = Some(text.to_owned());
-        Err(Refusal { message, ..ErrorCode::PolicyViolation.into() })
+        Err(ApiError { message, ..ErrorCode::PolicyViolation.into() })
     }
 
-    /// Aborts what is open of transactions, if this broker leads: their coordinator is in another
-    /// cluster, and does not end them here.
-    ///
-    /// # Errors
-    /// As [`Partition::append_own`]; those that are left stay open.
-    pub fn abort_copied(&mut self, now: Now) -> Result<(), Refusal> {
-        if self.leads() { self.abort_open(now) } else { Ok(()) }
-    }
 
     /// Aborts the open transactions, whose markers can no longer come.
-    pub(super) fn abort_open(&mut self, now: Now) -> Result<(), Refusal> {
+    pub(super) fn abort_open(&mut self, now: Now) -> Result<(), ApiError> {
         self.abort_open_below(Offset::MAX, now)
     }
 
     /// The same for those that began below `end`.
-    pub(super) fn abort_open_below(&mut self, end: Offset, now: Now) -> Result<(), Refusal> {
+    pub(super) fn abort_open_below(&mut self, end: Offset, now: Now) -> Result<(), ApiError> {
         let open = self.log.producers(now)?;
         let open = open.filter(|(_, p)| p.txn_first_offset.is_some_and(|first| first < end));
         let open: Vec<_> = open.map(|(id, p)| (id, p.epoch, p.coordinator_epoch)).collect();

@@ -8,13 +8,12 @@
 //! Known limit: a read waits for the disk under the partition's lock at a log's first use after a
 //! clean start, and while a transaction index or producer state is rebuilt after corruption.
 
-mod answer;
 pub mod backup;
+mod delayed_acks;
 mod follow;
 pub mod follower;
 mod gaps;
 mod handover;
-mod held;
 mod kept_markers;
 pub mod lead;
 #[cfg(test)]
@@ -27,9 +26,10 @@ mod mirror;
 mod read;
 mod report;
 pub mod restore;
+mod results;
 pub mod safe_copy;
 mod tiered;
-pub mod timed;
+pub(crate) mod timed;
 mod truncation;
 mod unreadable;
 mod uploads;
@@ -38,11 +38,12 @@ use std::sync::Arc;
 
 use futures::channel::oneshot;
 
-pub use self::{
-    answer::{Found, Isolation, Marks, Reading, Receipt, Refusal, Served, TimedOffset},
+pub use self::results::{ApiError, Found, Isolation, Reading, Receipt, Served};
+use self::{follower::Follower, gaps::Gaps, leader::Leader, report::ReportReason};
+pub(crate) use self::{
+    results::{Marks, TimedOffset},
     tiered::AWAITS_BUCKET,
 };
-use self::{follower::Follower, gaps::Gaps, leader::Leader, report::ReportReason};
 use super::{
     brokers::Brokers, dirs::moves::FutureReplica, handover::machine::Handover,
     settings::PartitionSettings, waiters::Waiters, wake_up::Listeners,
@@ -52,13 +53,13 @@ use crate::{
     log::{FlushMark, FlushTicket, Log, LogError},
 };
 
-/// Told when what was appended is committed, or never will be here.
+/// Sent when what was appended is committed, or never will be here.
 pub type Committed = Result<Offset, ErrorCode>;
 
 /// What this replica is to the others.
 #[derive(Debug)]
 pub enum Role {
-    /// Nothing yet: its part was not told, or the partition is no longer its.
+    /// Nothing yet: its role was not assigned, or the partition is no longer its.
     None,
     /// It leads.
     Leader(Box<Leader>),
@@ -84,7 +85,7 @@ pub struct Partition {
     pub(super) committed: Waiters<oneshot::Sender<Committed>>,
     pub(super) flushed: Waiters<oneshot::Sender<Committed>>,
     /// Producers with `acks=1` that wait for the lease or the followers, with their last offsets.
-    held: Waiters<(Offset, oneshot::Sender<Committed>)>,
+    delayed_acks: Waiters<(Offset, oneshot::Sender<Committed>)>,
     /// Who waits for the low watermark: until no live replica has the records they deleted.
     pub(super) deleted: Waiters<oneshot::Sender<Committed>>,
     /// Fetches that wait for the high watermark.
@@ -131,8 +132,8 @@ enum Flush {
     Idle,
     /// One is under way.
     Running,
-    /// One is under way, and another was asked for since it began.
-    RunningAskedAgain,
+    /// One is under way, and another was requested since it began.
+    RunningAndRequested,
 }
 impl Partition {
     /// A replica with the log `log`, whose high watermark was last written down as
@@ -158,7 +159,7 @@ impl Partition {
             protected_end: 0,
             committed: Waiters::default(),
             flushed: Waiters::default(),
-            held: Waiters::default(),
+            delayed_acks: Waiters::default(),
             deleted: Waiters::default(),
             readers: Listeners::default(),
             followers: Listeners::default(),
@@ -191,13 +192,13 @@ impl Partition {
 
     /// Whether what it sends to followers counts against the leaders' quota.
     #[must_use]
-    pub fn is_throttled_leader(&self) -> bool {
+    pub(crate) fn is_throttled_leader(&self) -> bool {
         self.settings.throttled.leader.has(self.log.topic_partition().partition)
     }
 
     /// Whether what it fetches counts against the followers' quota.
     #[must_use]
-    pub fn is_throttled_follower(&self) -> bool {
+    pub(crate) fn is_throttled_follower(&self) -> bool {
         self.settings.throttled.follower.has(self.log.topic_partition().partition)
     }
 
@@ -229,14 +230,14 @@ impl Partition {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Tells everybody who waits that it is over.
+    /// Notifies all waiters that it is over.
     pub fn dismiss(&mut self, code: ErrorCode) {
         for waiters in [&mut self.committed, &mut self.flushed, &mut self.deleted] {
             for waiter in waiters.all() {
                 let _ = waiter.send(Err(code));
             }
         }
-        self.held.all().into_iter().for_each(|(_, waiter)| _ = waiter.send(Err(code)));
+        self.delayed_acks.all().into_iter().for_each(|(_, waiter)| _ = waiter.send(Err(code)));
         self.readers.wake();
         self.followers.wake();
     }
@@ -253,7 +254,7 @@ impl Partition {
     }
 
     /// Waits for `offset` to be on disk, in the durable mode; `None` if it is, or need not be.
-    pub fn await_flushed(&mut self, offset: Offset) -> Option<oneshot::Receiver<Committed>> {
+    pub(crate) fn await_flushed(&mut self, offset: Offset) -> Option<oneshot::Receiver<Committed>> {
         if !self.settings.durable() || self.log.flushed_offset() > offset {
             return None;
         }
@@ -262,7 +263,7 @@ impl Partition {
         Some(receiver)
     }
 
-    /// Whether `flush.messages` or `flush.ms` asks for a flush now.
+    /// Whether `flush.messages` or `flush.ms` requires a flush now.
     #[must_use]
     pub fn flush_due(&self, now: Now) -> bool {
         self.rolled || self.log.flush_due(now)
@@ -278,7 +279,7 @@ impl Partition {
     /// followed by another.
     pub fn begin_flush(&mut self) -> Option<FlushTicket> {
         if self.flush != Flush::Idle {
-            self.flush = Flush::RunningAskedAgain;
+            self.flush = Flush::RunningAndRequested;
             return None;
         }
         if self.settings.durable() {
@@ -302,9 +303,9 @@ impl Partition {
         }
     }
 
-    /// A flush is done: who waited for it is told. Tells whether the next must begin.
+    /// A flush is done: its waiters are notified. Returns whether the next must begin.
     pub fn end_flush(&mut self, done: Result<FlushMark, LogError>, now: Now) -> bool {
-        let again = self.flush == Flush::RunningAskedAgain;
+        let again = self.flush == Flush::RunningAndRequested;
         self.flush = Flush::Idle;
         match done {
             Ok(mark) => {
@@ -321,20 +322,20 @@ impl Partition {
     /// A ticket of this log was synced.
     pub(super) fn note_flushed(&mut self, mark: FlushMark, now: Now) {
         self.log.flushed(mark, now);
-        self.tell_flushed();
+        self.notify_flushed();
         self.advance(now.mono);
     }
 
-    /// Tells who waits for the disk, leader or follower.
-    pub(super) fn tell_flushed(&mut self) {
+    /// Notifies those waiting for the disk, leader or follower.
+    pub(super) fn notify_flushed(&mut self) {
         let flushed = self.log.flushed_offset();
         while let Some(waiter) = self.flushed.next_reached(flushed) {
             let _ = waiter.send(Ok(flushed));
         }
     }
 
-    /// The log start moved: whoever reads is to be told with the next answer.
-    pub fn log_start_moved(&mut self) {
+    /// The log start moved: readers get it with the next response.
+    pub(crate) fn log_start_moved(&mut self) {
         self.readers.note();
         self.followers.note();
     }
@@ -352,7 +353,7 @@ impl Partition {
         self.log.hold_tombstones(self.holds_tombstones);
     }
 
-    /// Gives up the role; whoever waits is told.
+    /// Gives up the role; waiters are notified.
     pub(super) fn stop_leading(&mut self) {
         self.role = Role::None;
         self.handover = None;
@@ -362,8 +363,8 @@ impl Partition {
         self.dismiss(ErrorCode::NotLeaderOrFollower);
     }
 
-    /// Raises the high watermark to `offset`, which must not lie beyond the log end, and tells who
-    /// waits; a lower one changes nothing.
+    /// Raises the high watermark to `offset`, which must not lie beyond the log end, and notifies
+    /// waiters; a lower one changes nothing.
     pub(super) fn raise_high_watermark(&mut self, offset: Offset) {
         assert!(offset <= self.log.log_end_offset(), "a high watermark lies within the log");
         if offset <= self.high_watermark {

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use super::{
-    Found, Isolation, Marks, Partition, Reading, Refusal, Served, TimedOffset,
+    ApiError, Found, Isolation, Marks, Partition, Reading, Served, TimedOffset,
     timed::{Seek, Work},
 };
 use crate::{
@@ -17,12 +17,12 @@ impl Partition {
     ///
     /// # Errors
     /// `OffsetOutOfRange`, or the directory failed.
-    pub fn divergence(
+    pub(crate) fn divergence(
         &mut self,
         from: Offset,
         last_epoch: LeaderEpoch,
         now: Now,
-    ) -> Result<Option<EpochEnd>, Refusal> {
+    ) -> Result<Option<EpochEnd>, ApiError> {
         if last_epoch < 0 || self.is_remote(from) || mutant(Mutant::SkipEpochTruncation) {
             return Ok(None);
         }
@@ -36,7 +36,7 @@ impl Partition {
     ///
     /// # Errors
     /// The directory failed.
-    pub fn marks(&mut self, now: Now) -> Result<Marks, Refusal> {
+    pub fn marks(&mut self, now: Now) -> Result<Marks, ApiError> {
         Ok(Marks {
             log_start: self.log_start(),
             high_watermark: self.high_watermark,
@@ -45,7 +45,7 @@ impl Partition {
         })
     }
 
-    /// Reads whole batches from `from` on, at most `max_bytes` unless `at_least_one` asks for a
+    /// Reads whole batches from `from` on, at most `max_bytes` unless `at_least_one` allows a
     /// first batch that is larger.
     ///
     /// # Errors
@@ -57,17 +57,17 @@ impl Partition {
         at_least_one: bool,
         isolation: Isolation,
         now: Now,
-    ) -> Result<Found, Refusal> {
+    ) -> Result<Found, ApiError> {
         let may_wait = true;
         self.read_if(Reading { from, max_bytes, at_least_one, isolation, may_wait }, now)
     }
 
-    /// As [`Partition::read`]; where it may not wait for the disk, [`Found::cold`] tells what has
+    /// As [`Partition::read`]; where it may not wait for the disk, [`Found::cold`] shows what has
     /// to be in memory first.
     ///
     /// # Errors
     /// As there.
-    pub fn read_if(&mut self, reading: Reading, now: Now) -> Result<Found, Refusal> {
+    pub(crate) fn read_if(&mut self, reading: Reading, now: Now) -> Result<Found, ApiError> {
         self.read_on(reading, &mut Cursor::default(), now)
     }
 
@@ -77,7 +77,7 @@ impl Partition {
         reading: Reading,
         cursor: &mut Cursor,
         now: Now,
-    ) -> Result<Found, Refusal> {
+    ) -> Result<Found, ApiError> {
         let Reading { from, isolation, .. } = reading;
         let marks = self.marks(now)?;
         let deleted = from < marks.log_start && !mutant(Mutant::ServeDeleted);
@@ -94,7 +94,7 @@ impl Partition {
             _ => marks.end(isolation),
         };
         let found = self.read_below(reading, upper, marks, cursor, now);
-        found.map_err(|refusal| self.unless_repairable(refusal, isolation))
+        found.map_err(|error| self.unless_repairable(error, isolation))
     }
 
     fn read_below(
@@ -104,7 +104,7 @@ impl Partition {
         marks: Marks,
         cursor: &mut Cursor,
         now: Now,
-    ) -> Result<Found, Refusal> {
+    ) -> Result<Found, ApiError> {
         let Reading { from, max_bytes, at_least_one, isolation, may_wait } = reading;
         let mut found = Found::nothing(marks);
         let mut read_to = from;
@@ -160,7 +160,7 @@ impl Partition {
         last_epoch: LeaderEpoch,
         cursor: &mut Cursor,
         now: Now,
-    ) -> Result<Served, Refusal> {
+    ) -> Result<Served, ApiError> {
         let diverging = self.divergence(reading.from, last_epoch, now)?;
         let found = match diverging {
             Some(_) => Found::nothing(self.marks(now)?),
@@ -169,7 +169,7 @@ impl Partition {
         Ok(Served { found, diverging, nearer: None })
     }
 
-    /// The offset that ListOffsets asks for. It may wait for the disk: `Slot::offset_for` does so
+    /// The offset that ListOffsets requests. It may wait for the disk: `Slot::offset_for` does so
     /// without the partition's lock.
     ///
     /// # Errors
@@ -180,16 +180,16 @@ impl Partition {
         timestamp: i64,
         isolation: Isolation,
         now: Now,
-    ) -> Result<TimedOffset, Refusal> {
+    ) -> Result<TimedOffset, ApiError> {
         Seek::run(timestamp, isolation, |seek| self.seek(seek, now))
     }
 
-    /// The next step of a search; it does not wait for the disk unless it is told to.
+    /// The next step of a search; it does not wait for the disk unless allowed to.
     pub(in crate::replica) fn seek(
         &mut self,
         seek: &mut Seek,
         now: Now,
-    ) -> Result<ControlFlow<TimedOffset, Work>, Refusal> {
+    ) -> Result<ControlFlow<TimedOffset, Work>, ApiError> {
         let marks = self.marks(now)?;
         let end = marks.end(seek.isolation);
         let lagging = seek.isolation != Isolation::LogEnd
@@ -224,7 +224,7 @@ impl Partition {
     }
 
     /// The next batch that may have the record, or what must be read to find it.
-    fn batch_for(&mut self, seek: &Seek, now: Now) -> Result<Option<Work>, Refusal> {
+    fn batch_for(&mut self, seek: &Seek, now: Now) -> Result<Option<Work>, ApiError> {
         let timestamp = Some(seek.timestamp).filter(|timestamp| *timestamp >= 0);
         if let Some(batch) = self.remote_batch(timestamp, seek.from, now)? {
             return Ok(Some(Work::Search(batch)));
@@ -244,11 +244,11 @@ impl Partition {
     ///
     /// # Errors
     /// Storage errors.
-    pub fn epoch_end(
+    pub(crate) fn epoch_end(
         &mut self,
         epoch: LeaderEpoch,
         now: Now,
-    ) -> Result<(LeaderEpoch, Offset), Refusal> {
+    ) -> Result<(LeaderEpoch, Offset), ApiError> {
         let end = self.log.end_offset_for(epoch, now)?;
         Ok(end.map_or((-1, -1), |e| (e.epoch, e.end)))
     }
@@ -259,7 +259,7 @@ impl Partition {
     /// # Errors
     /// `PolicyViolation` if records of the topic must not be deleted, `OffsetOutOfRange` beyond the
     /// high watermark.
-    pub fn delete_records(&mut self, before: Offset, now: Now) -> Result<Offset, Refusal> {
+    pub fn delete_records(&mut self, before: Offset, now: Now) -> Result<Offset, ApiError> {
         if self.settings.log.compact && !self.settings.log.delete {
             return Err(ErrorCode::PolicyViolation.into());
         }
@@ -276,13 +276,13 @@ impl Partition {
     }
 }
 
-/// What a search found, if it may be told: below `end`. While the leader is `lagging` what lies
+/// What a search found, if it may be returned: below `end`. While the leader is `lagging` what lies
 /// above may be committed all the same.
 fn below(
     end: Offset,
     lagging: bool,
     found: Option<(i64, Offset)>,
-) -> Result<(i64, Offset), Refusal> {
+) -> Result<(i64, Offset), ApiError> {
     match found {
         Some(found) if found.1 < end => Ok(found),
         Some(_) if lagging => Err(ErrorCode::OffsetNotAvailable.into()),

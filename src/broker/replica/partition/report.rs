@@ -124,7 +124,7 @@ impl ReplicaTable {
         let is_fit = report.full_dirs.is_empty()
             && report.stalled_dirs.is_empty()
             && report.corrupt.is_empty();
-        self.brokers.succession.doubt.set(Cause::Unfit, !is_fit, self.clock.now().mono);
+        self.brokers.succession.suspicion.set(Cause::Unfit, !is_fit, self.clock.now().mono);
         report
     }
 }

@@ -1,5 +1,5 @@
 //! The one definition of a *safe copy*: a replica that has every record up to the leader's log end
-//! at the time of asking, and has synced them on request.
+//! at the time of the query, and has synced them on request.
 //!
 //! Membership in the ISR proves neither. A member may be `replica.lag.time.max.ms` behind. Below
 //! `min.insync.replicas` the high watermark stands still, so a follower joins although it lacks
@@ -8,7 +8,7 @@
 //! Invariants:
 //! - A log end is an offset and the epoch of the record before it. A follower that has yet to
 //!   truncate may have other records at those offsets, and they have another epoch.
-//! - A replica that cannot be asked is unknown, and never safe.
+//! - A replica that cannot be queried is unknown, and never safe.
 //! - A move deletes a replica on this word, so it also has the copy read back (`integrity`).
 //!
 //! Rejected: syncing before a follower joins the ISR, which would slow every restart and still not

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::{
-    Found, Isolation, Marks, Partition, Reading, Refusal, local_copy::LocalCopy, uploads::Unsaved,
+    ApiError, Found, Isolation, Marks, Partition, Reading, local_copy::LocalCopy, uploads::Unsaved,
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, mutant},
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// What a search returns while it waits for the bucket. It is not sent to clients.
-pub const AWAITS_BUCKET: ErrorCode = ErrorCode::ReplicaNotAvailable;
+pub(crate) const AWAITS_BUCKET: ErrorCode = ErrorCode::ReplicaNotAvailable;
 
 /// `vltava recover` raises leader epochs by twice as much. Until the next upload, that shows a log
 /// which a restart may have kept from being compared with the bucket.
@@ -35,7 +35,7 @@ pub(in crate::replica) struct Tiered {
     head: Option<Arc<Head>>,
     /// Where the head ended when a recovery unsettled it. The bucket has the records below.
     recovered_end: Offset,
-    /// What DeleteRecords has asked for.
+    /// What DeleteRecords has requested.
     pub(super) wanted_start: Offset,
     /// It was elected, and leads once its log continues the remote one.
     pub(super) elected: Option<PartitionRegistration>,
@@ -53,14 +53,14 @@ pub(in crate::replica) struct Tiered {
     pub(in crate::replica) problems: [Option<String>; 4],
 }
 
-fn refusal(miss: Miss) -> Refusal {
+fn rejection(miss: Miss) -> ApiError {
     let (code, error) = match miss {
         Miss::Pending => return AWAITS_BUCKET.into(),
         Miss::Failed(e @ (StoreError::Archived(..) | StoreError::Failed(..))) => (AWAITS_BUCKET, e),
         Miss::Failed(e @ StoreError::Missing(_)) => (ErrorCode::KafkaStorageError, e),
         Miss::Failed(e @ StoreError::Corrupt(..)) => (ErrorCode::CorruptMessage, e),
     };
-    Refusal { message: Some(error.to_string()), ..code.into() }
+    ApiError { message: Some(error.to_string()), ..code.into() }
 }
 
 impl Partition {
@@ -85,7 +85,7 @@ impl Partition {
         }
         (tiered.tier, tiered.head) = (tier.cloned(), head);
         self.readers.wake();
-        self.tell_deleted();
+        self.notify_deleted();
     }
 
     /// Whether records below the local log may be in the bucket.
@@ -109,7 +109,7 @@ impl Partition {
     }
 
     /// Whether a read from `offset` goes to the bucket.
-    pub fn is_remote(&self, offset: Offset) -> bool {
+    pub(crate) fn is_remote(&self, offset: Offset) -> bool {
         self.tiered.is_some() && (self.log_start()..self.log.log_start_offset()).contains(&offset)
     }
 
@@ -120,7 +120,7 @@ impl Partition {
         self.is_remote(self.log_start()).then(|| (tier, Arc::clone(head)))
     }
 
-    fn remote(&self, from: Offset) -> Result<Remote<'_>, Refusal> {
+    fn remote(&self, from: Offset) -> Result<Remote<'_>, ApiError> {
         // This broker's metadata may be behind its log.
         let head = self
             .head()
@@ -129,8 +129,10 @@ impl Partition {
         let tier = self.tiered.as_ref().and_then(|tiered| tiered.tier.as_ref());
         let message =
             || Some(format!("The records are in tiered storage, but this broker has no {URL}."));
-        let tier = tier
-            .ok_or_else(|| Refusal { message: message(), ..ErrorCode::KafkaStorageError.into() })?;
+        let tier = tier.ok_or_else(|| ApiError {
+            message: message(),
+            ..ErrorCode::KafkaStorageError.into()
+        })?;
         let key = (self.log.topic_id().unwrap_or_default(), self.log.topic_partition().partition);
         Ok(Remote { tier, key, head })
     }
@@ -141,7 +143,7 @@ impl Partition {
         reading: Reading,
         marks: Marks,
         now: Now,
-    ) -> Result<Found, Refusal> {
+    ) -> Result<Found, ApiError> {
         let Reading { from, max_bytes, at_least_one, isolation, may_wait } = reading;
         let wants_aborts = isolation == Isolation::ReadCommitted;
         let nothing = Found { aborted: wants_aborts.then(Vec::new), ..Found::nothing(marks) };
@@ -149,12 +151,12 @@ impl Partition {
         let aborts = Aborts::new(wants_aborts, local_start);
         let read = self.remote(from).and_then(|remote| {
             Ok((
-                remote.read_with(from, (max_bytes, at_least_one), aborts).map_err(refusal)?,
+                remote.read(from, (max_bytes, at_least_one), aborts).map_err(rejection)?,
                 remote.head.end(),
             ))
         });
         let (mut read, end) = match read {
-            Err(refusal) if refusal.code == AWAITS_BUCKET => return Ok(nothing),
+            Err(rejection) if rejection.code == AWAITS_BUCKET => return Ok(nothing),
             read => read?,
         };
         if read.bytes == 0 {
@@ -193,7 +195,7 @@ impl Partition {
         timestamp: Option<i64>,
         from: Offset,
         now: Now,
-    ) -> Result<Option<FoundBatch>, Refusal> {
+    ) -> Result<Option<FoundBatch>, ApiError> {
         if !self.is_remote(from) {
             return Ok(None);
         }
@@ -203,7 +205,7 @@ impl Partition {
             None if max < self.log.max_timestamp(now)?.max(0) => return Ok(None),
             timestamp => timestamp.unwrap_or(max),
         };
-        self.remote(from)?.batch_for_timestamp(timestamp, from).map_err(refusal)
+        self.remote(from)?.batch_for_timestamp(timestamp, from).map_err(rejection)
     }
 
     /// The offset and epoch for ListOffsets with the timestamp -2, -4, -5 or -6.
@@ -211,7 +213,7 @@ impl Partition {
         &mut self,
         kind: i64,
         now: Now,
-    ) -> Result<(Offset, LeaderEpoch), Refusal> {
+    ) -> Result<(Offset, LeaderEpoch), ApiError> {
         let (start, head) = (self.log_start(), self.head().cloned());
         if kind != -4 && head.as_ref().is_some_and(|head| !head.is_settled()) {
             return Err(AWAITS_BUCKET.into());
@@ -343,7 +345,7 @@ impl Partition {
     }
 
     /// Whether the log must be replaced to continue `head`.
-    pub fn must_restart(&mut self, head: &Head, now: Now) -> bool {
+    pub(crate) fn must_restart(&mut self, head: &Head, now: Now) -> bool {
         self.awaits_tier() && (self.log.log_end_offset() < head.end() || self.diverges(head, now))
     }
 
@@ -369,7 +371,7 @@ impl Partition {
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`.
-    pub fn restart_at(
+    pub(crate) fn restart_at(
         &mut self,
         head: &Head,
         producers: Vec<(i64, ProducerEntry)>,
@@ -398,7 +400,7 @@ impl Partition {
     ///
     /// # Errors
     /// A marker cannot be written.
-    pub fn resume_leading(&mut self, now: Now) -> Result<(), Refusal> {
+    pub(crate) fn resume_leading(&mut self, now: Now) -> Result<(), ApiError> {
         if self.load().is_some() {
             return Ok(());
         }
@@ -419,15 +421,15 @@ impl Partition {
         else {
             return Ok(());
         };
-        if let Err(refusal) = self.complete_log(&head, now) {
+        if let Err(rejection) = self.complete_log(&head, now) {
             self.tiered.get_or_insert_default().elected = Some(registration);
-            return Err(refusal);
+            return Err(rejection);
         }
         self.begin_leading(&registration, now);
         Ok(())
     }
 
-    fn complete_log(&mut self, head: &Head, now: Now) -> Result<(), Refusal> {
+    fn complete_log(&mut self, head: &Head, now: Now) -> Result<(), ApiError> {
         if self.log.log_end_offset() == head.end() {
             self.abort_open(now)?;
         }

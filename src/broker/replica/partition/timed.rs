@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use super::answer::{Found, Isolation, Refusal, TimedOffset};
+use super::results::{ApiError, Found, Isolation, TimedOffset};
 use crate::{
     base::{ErrorCode, Offset, limits::BATCH_HEADER_BYTES, ports::FileSlice},
     log::FoundBatch,
@@ -14,8 +14,8 @@ use crate::{
 /// gone again each time.
 const READS_MAX: u32 = 10_000;
 
-/// What ListOffsets asks for. A step looks at the partition (`Partition::seek`) and is short; between
-/// two of them the disk is read and batches are inflated, for which nobody needs its lock.
+/// A ListOffsets query. A step looks at the partition (`Partition::seek`) and is short; between
+/// two of them the disk is read and batches are decompressed, for which nobody needs its lock.
 #[derive(Debug)]
 pub(in crate::replica) struct Seek {
     pub(in crate::replica) timestamp: i64,
@@ -48,8 +48,8 @@ impl Seek {
     pub(in crate::replica) fn run(
         timestamp: i64,
         isolation: Isolation,
-        mut step: impl FnMut(&mut Self) -> Result<ControlFlow<TimedOffset, Work>, Refusal>,
-    ) -> Result<TimedOffset, Refusal> {
+        mut step: impl FnMut(&mut Self) -> Result<ControlFlow<TimedOffset, Work>, ApiError>,
+    ) -> Result<TimedOffset, ApiError> {
         let mut seek = Self {
             timestamp,
             isolation,
@@ -72,7 +72,7 @@ impl Seek {
 
     fn read(&mut self, slice: &FileSlice) {
         self.reads += 1;
-        // What fails here fails again in the next step, and is told there.
+        // What fails here fails again in the next step, and is reported there.
         let read = slice.file.prefetch(slice.pos, slice.len);
         self.may_wait = read.is_err() || self.reads >= READS_MAX;
     }
@@ -94,7 +94,7 @@ impl Seek {
 pub(in crate::replica) struct Unread;
 
 /// Stands for the timestamp of a record that is not there; -1 is that of a record without one.
-pub const NONE_YET: i64 = -2;
+pub(crate) const NONE_YET: i64 = -2;
 /// So many markers and aborted batches in a row are looked past.
 const PASSED_MAX: u32 = 1000;
 
@@ -103,8 +103,8 @@ impl Unread {
     /// [`NONE_YET`] if there is none, and the last stable offset.
     pub(in crate::replica) fn run(
         mut from: Offset,
-        mut read: impl FnMut(Offset) -> Result<Found, Refusal>,
-    ) -> Result<TimedOffset, Refusal> {
+        mut read: impl FnMut(Offset) -> Result<Found, ApiError>,
+    ) -> Result<TimedOffset, ApiError> {
         let mut at = TimedOffset { timestamp: NONE_YET, offset: -1, leader_epoch: -1 };
         for _ in 0..PASSED_MAX {
             let Found { slices, aborted, marks, .. } = read(from)?;
@@ -157,7 +157,7 @@ fn first_at_or_after(
         .file
         .read_exact_at(&mut bytes, batch.slice.pos)
         .map_err(|_| ErrorCode::KafkaStorageError)?;
-    let limit = Rules::STORED_INFLATED_BYTES_MAX;
+    let limit = Rules::STORED_DECOMPRESSED_BYTES_MAX;
     let mut scratch = Scratch::default();
     let section = records::section(header, &bytes, limit, &mut scratch)
         .map_err(|_| ErrorCode::CorruptMessage)?;

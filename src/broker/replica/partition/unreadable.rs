@@ -1,10 +1,10 @@
-//! What clients are told of corrupt records. Java's `poll` throws on CORRUPT_MESSAGE, so that
-//! error is for records that are known to be lost. Until every other replica has said that it
+//! The errors that clients get for corrupt records. Java's `poll` throws on CORRUPT_MESSAGE, so
+//! that error is for records that are known to be lost. Until every other replica has said that it
 //! lacks them too, the error is retriable.
 
 use std::time::Duration;
 
-use super::{Isolation, Partition, Refusal, Role};
+use super::{ApiError, Isolation, Partition, Role};
 use crate::{
     base::{ErrorCode, Now},
     log::CorruptRange,
@@ -25,23 +25,23 @@ impl Partition {
         self.lost = (!ranges.is_empty()).then(|| Box::new(Lost(ranges)));
     }
 
-    /// `refusal` of a local read, as that reader gets it.
-    pub(super) fn unless_repairable(&self, refusal: Refusal, isolation: Isolation) -> Refusal {
-        if refusal.code != ErrorCode::CorruptMessage || isolation == Isolation::LogEnd {
-            return refusal;
+    /// `rejection` of a local read, as that reader gets it.
+    pub(super) fn unless_repairable(&self, rejection: ApiError, isolation: Isolation) -> ApiError {
+        if rejection.code != ErrorCode::CorruptMessage || isolation == Isolation::LogEnd {
+            return rejection;
         }
         match self.is_repairable() {
-            true => Refusal { code: ErrorCode::KafkaStorageError, ..refusal },
-            false => refusal,
+            true => ApiError { code: ErrorCode::KafkaStorageError, ..rejection },
+            false => rejection,
         }
     }
 
-    /// Rejects a batch that may be the retry of one in a corrupt range, until the repair tells.
+    /// Rejects a batch that may be the retry of one in a corrupt range, until the repair decides.
     pub(super) fn check_producer_is_known(
         &mut self,
         batch: &BatchHeader,
         now: Now,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let must_wait = batch.has_producer_id()
             && self.gaps.is_elected_within(REPAIR_WAIT, now.mono)
             && self.log.may_lack_batches_of(batch.producer_id, now)?
@@ -52,7 +52,7 @@ impl Partition {
 
         let message = "the leader cannot detect duplicates until its corrupt log is repaired from \
                        another replica: retry, and start the brokers that are down";
-        Err(Refusal { message: Some(message.to_owned()), ..ErrorCode::KafkaStorageError.into() })
+        Err(ApiError { message: Some(message.to_owned()), ..ErrorCode::KafkaStorageError.into() })
     }
 
     fn is_repairable(&self) -> bool {

@@ -144,7 +144,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The local segment that has `from`, with a view whose cut and last stable offset tell how
+    /// The local segment that has `from`, with a view whose cut and last stable offset show how
     /// much of it may be uploaded.
     pub(in crate::replica) fn tier_part(
         &mut self,

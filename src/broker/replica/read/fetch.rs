@@ -8,8 +8,8 @@ use arc_swap::ArcSwap;
 use super::{
     read_driver::Seen,
     session::{
-        FINAL_EPOCH, FetchContext, INITIAL_EPOCH, Look, NO_SESSION, PartitionFetch, SessionAsk,
-        Terms, Told,
+        FINAL_EPOCH, FetchContext, INITIAL_EPOCH, NO_SESSION, PartitionFetch, PartitionRead,
+        PartitionSummary, ReadOptions, SessionParams,
     },
     sweep::Sweep,
 };
@@ -19,7 +19,7 @@ use crate::{
     metadata::Image,
     replica::{
         isolation,
-        partition::{Isolation, Refusal, Served},
+        partition::{ApiError, Isolation, Served},
         table::ReplicaTable,
         traffic::Traffic,
     },
@@ -28,24 +28,24 @@ use crate::{
 /// Who fetches.
 #[derive(Debug)]
 pub enum Reader {
-    /// A follower, with its broker epoch (-1: it does not say). One that is `prompt` is told at
-    /// once what moved without records.
+    /// A follower, with its broker epoch (-1: it does not say). One that is `prompt` is notified at
+    /// once of what moved without records.
     Follower { replica: NodeId, epoch: i64, prompt: bool },
     /// A client. It may read from followers if it can do so `anywhere`, and with a `rack` is sent to
     /// a replica near to it (KIP-392).
     Consumer { anywhere: bool, rack: Option<String> },
 }
 
-/// What a consumer or a follower asks for, but for the partitions.
+/// What a consumer or a follower requests, but for the partitions.
 #[derive(Debug)]
-pub struct FetchAsk {
+pub struct FetchParams {
     /// Who it is.
     pub reader: Reader,
     /// Up to where it sees.
     pub isolation: Isolation,
     /// Its session.
-    pub session: SessionAsk,
-    /// Fewer bytes are not worth an answer before the time is over.
+    pub session: SessionParams,
+    /// Fewer bytes are not worth a response before the time is over.
     pub bytes_min: usize,
     /// More bytes are not sent, unless a single batch is longer.
     pub bytes_max: usize,
@@ -55,10 +55,10 @@ pub struct FetchAsk {
     pub allowed: Option<Allowed>,
 }
 
-impl FetchAsk {
-    fn terms(&self) -> Terms {
+impl FetchParams {
+    fn opts(&self) -> ReadOptions {
         let access = self.allowed.as_ref().map(|allowed| allowed.digest);
-        Terms { access, is_committed: self.isolation == Isolation::ReadCommitted }
+        ReadOptions { access, is_committed: self.isolation == Isolation::ReadCommitted }
     }
 }
 
@@ -90,10 +90,10 @@ impl std::fmt::Debug for Allowed {
     }
 }
 
-/// What a partition answers.
+/// A partition's result.
 #[derive(Debug)]
 pub(super) struct Done {
-    pub(super) result: Result<Served, Refusal>,
+    pub(super) result: Result<Served, ApiError>,
     /// Whether it wakes the fetch when there is more, so that nobody needs to look before.
     pub(super) settled: bool,
     /// Whether its records are being downloaded.
@@ -104,17 +104,17 @@ pub(super) struct Done {
     pub(super) traffic: Option<Arc<Traffic>>,
 }
 
-impl From<Refusal> for Done {
-    fn from(refusal: Refusal) -> Self {
+impl From<ApiError> for Done {
+    fn from(error: ApiError) -> Self {
         let (settled, awaits_bucket, throttled) = (false, false, false);
-        Self { result: Err(refusal), settled, awaits_bucket, throttled, traffic: None }
+        Self { result: Err(error), settled, awaits_bucket, throttled, traffic: None }
     }
 }
 
 /// One partition of a fetch.
 #[derive(Debug)]
 pub(super) struct Part {
-    pub(super) look: Look,
+    pub(super) look: PartitionRead,
     /// `None` if it is to be read, again or for the first time.
     pub(super) done: Option<Done>,
     /// Whether the metadata did not know it when the request came: being unknown still is no news.
@@ -127,7 +127,7 @@ impl Part {
         self.done.as_ref().is_some_and(|done| done.awaits_bucket)
     }
 
-    pub(super) fn new(look: Look) -> Self {
+    pub(super) fn new(look: PartitionRead) -> Self {
         Self { look, done: None, is_unknown: false, cursor: Cursor::default() }
     }
 }
@@ -135,10 +135,10 @@ impl Part {
 /// A fetch under way.
 #[derive(Debug)]
 pub struct Fetch {
-    pub(in crate::replica) ask: FetchAsk,
-    /// How it is to be answered.
+    pub(in crate::replica) params: FetchParams,
+    /// How to build its response.
     pub context: FetchContext,
-    /// In the order of their turns.
+    /// In read order.
     pub(super) parts: Vec<Part>,
     pub(super) sweep: Sweep,
     pub(super) began: Mono,
@@ -155,11 +155,11 @@ impl Fetch {
     pub fn begin(
         table: &ReplicaTable,
         image: &ArcSwap<Image>,
-        ask: FetchAsk,
+        params: FetchParams,
         wanted: Vec<PartitionFetch>,
         forgotten: Vec<PartitionFetch>,
     ) -> Result<(Self, Seen), ErrorCode> {
-        let mut fetch = Self::open(table, ask, wanted, forgotten)?;
+        let mut fetch = Self::open(table, params, wanted, forgotten)?;
         loop {
             match fetch.step(table, image) {
                 Ok(seen) => return Ok((fetch, seen)),
@@ -171,42 +171,42 @@ impl Fetch {
     /// As [`Fetch::begin`], without reading.
     pub(crate) fn open(
         table: &ReplicaTable,
-        ask: FetchAsk,
+        params: FetchParams,
         wanted: Vec<PartitionFetch>,
         forgotten: Vec<PartitionFetch>,
     ) -> Result<Self, ErrorCode> {
         let (now, entropy) = (table.clock.now(), table.entropy.u64());
         // A query of `replica/succession` does not show that its sender follows this broker.
-        let is_query = ask.session.epoch == FINAL_EPOCH && ask.wait.is_zero();
-        if let Reader::Follower { replica, .. } = ask.reader
+        let is_query = params.session.epoch == FINAL_EPOCH && params.wait.is_zero();
+        if let Reader::Follower { replica, .. } = params.reader
             && !table.brokers.has_lease(now.mono)
-            && ask.allowed.is_none()
+            && params.allowed.is_none()
             && !is_query
         {
             isolation::note_fetch(table, replica, now.mono);
         }
-        let mut shard = table.sessions.route(ask.session, entropy);
+        let mut shard = table.sessions.route(params.session, entropy);
         let mut context =
-            shard.begin(ask.terms(), ask.session, wanted, forgotten, now.mono, entropy)?;
+            shard.begin(params.opts(), params.session, wanted, forgotten, now.mono, entropy)?;
         drop(shard);
         let parts = take(&mut context.looks).into_iter().map(Part::new).collect();
-        Ok(Self { ask, context, parts, sweep: Sweep::first(), began: now.mono, is_due: false })
+        Ok(Self { params, context, parts, sweep: Sweep::first(), began: now.mono, is_due: false })
     }
 
     /// Notes a request in its session without reading anything, and returns the session's id. A full
     /// request gets no session, as from a throttling Kafka: the client would take it for complete.
     pub(crate) fn skip(
         table: &ReplicaTable,
-        ask: &FetchAsk,
+        params: &FetchParams,
         wanted: Vec<PartitionFetch>,
         forgotten: Vec<PartitionFetch>,
     ) -> Result<i32, ErrorCode> {
-        let mut session = ask.session;
+        let mut session = params.session;
         if session.epoch == INITIAL_EPOCH {
             session.epoch = FINAL_EPOCH;
         }
         let (now, mut shard) = (table.clock.now().mono, table.sessions.route(session, 0));
-        Ok(shard.begin(ask.terms(), session, wanted, forgotten, now, 0)?.session_id)
+        Ok(shard.begin(params.opts(), session, wanted, forgotten, now, 0)?.session_id)
     }
 
     /// Bytes of records that the response has.
@@ -217,7 +217,7 @@ impl Fetch {
     }
 
     fn postpones_high_watermarks(&self, table: &ReplicaTable) -> bool {
-        if !matches!(self.ask.reader, Reader::Follower { prompt: false, .. }) {
+        if !matches!(self.params.reader, Reader::Follower { prompt: false, .. }) {
             return false;
         }
         if self.bytes() == 0 {
@@ -227,14 +227,14 @@ impl Fetch {
         self.context.wake_up.postpone_high_watermarks(table.clock.now().mono)
     }
 
-    /// What the response tells, of the partitions that it tells of.
+    /// The results of the partitions that the response includes.
     pub fn done(
         mut self,
         table: &ReplicaTable,
-    ) -> impl Iterator<Item = (PartitionFetch, Result<Served, Refusal>)> {
+    ) -> impl Iterator<Item = (PartitionFetch, Result<Served, ApiError>)> {
         let (session_id, mut throttled_bytes) = (self.context.session_id, 0_usize);
         let mut sessions = (session_id != NO_SESSION).then(|| table.sessions.of(session_id));
-        let is_follower = matches!(self.ask.reader, Reader::Follower { .. });
+        let is_follower = matches!(self.params.reader, Reader::Follower { .. });
         let postpones = self.postpones_high_watermarks(table);
         self.parts.retain(|Part { look, done, .. }| {
             let Some(Done { result, settled, throttled, traffic, .. }) = done else { return false };
@@ -252,19 +252,19 @@ impl Fetch {
             // It may have discarded the response that had it, and cannot join the ISR without it.
             let lacks_start =
                 is_follower && (0..log_start_offset).contains(&look.fetch.log_start_offset);
-            let told = Told {
-                must_tell: len > 0 || lacks_start || read.is_none_or(Served::sends_away),
+            let summary = PartitionSummary {
+                must_include: len > 0 || lacks_start || read.is_none_or(Served::sends_away),
                 has_records: len > 0,
                 settled: *settled,
                 high_watermark: read.map_or(-1, |read| read.found.marks.high_watermark),
                 log_start_offset,
             };
             let Some(sessions) = &mut sessions else { return true };
-            if postpones && told.settled && !told.must_tell {
+            if postpones && summary.settled && !summary.must_include {
                 sessions.postpone(&self.context, look);
                 return false;
             }
-            sessions.tell(&self.context, look, told)
+            sessions.should_include(&self.context, look, summary)
         });
         drop(sessions);
         if throttled_bytes > 0 {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::session::{Look, PartitionFetch, Told};
+use super::session::{PartitionFetch, PartitionRead, PartitionSummary};
 use crate::{
     base::{Offset, PartitionId, Uuid},
     replica::partition_map::PartitionMap,
@@ -24,8 +24,8 @@ const fn index(id: u64) -> usize {
 
 #[derive(Debug)]
 struct Member {
-    look: Look,
-    turn: u64,
+    look: PartitionRead,
+    rank: u64,
     /// The request since which it is to be read; `None` until the partition has news.
     unsettled_since: Option<u64>,
     /// Whether `Members::ready` has it.
@@ -53,7 +53,7 @@ pub(super) struct Members {
     ids: PartitionMap<Topic, u64>,
     /// Every unsettled member, and some that were settled or forgotten since the last request.
     ready: Vec<u64>,
-    last_turn: u64,
+    last_rank: u64,
 }
 
 fn key(fetch: &PartitionFetch, by_id: bool) -> (Topic, PartitionId) {
@@ -94,10 +94,10 @@ impl Members {
         });
         self.ids.insert(key(&fetch, by_id), id);
         self.ready.push(id);
-        self.last_turn += 1;
+        self.last_rank += 1;
         self.all[index(id)] = Some(Member {
-            look: Look { id, fetch },
-            turn: self.last_turn,
+            look: PartitionRead { id, fetch },
+            rank: self.last_rank,
             unsettled_since: Some(request),
             is_listed: true,
             named_in: 0,
@@ -113,7 +113,7 @@ impl Members {
     }
 
     /// The member has news for `request`. `None` if it was forgotten.
-    pub(super) fn unsettle(&mut self, id: u64, request: u64) -> Option<&Look> {
+    pub(super) fn unsettle(&mut self, id: u64, request: u64) -> Option<&PartitionRead> {
         let member = find(&mut self.all, id)?;
         member.unsettle(request, &mut self.ready);
         Some(&member.look)
@@ -129,8 +129,8 @@ impl Members {
         self.all.iter_mut().flatten().for_each(|member| member.unsettle(request, &mut self.ready));
     }
 
-    /// The members to read, in the order of their turns.
-    pub(super) fn looks(&mut self) -> Vec<Look> {
+    /// The members to read, in read order.
+    pub(super) fn looks(&mut self) -> Vec<PartitionRead> {
         self.ready.retain(|id| {
             find(&mut self.all, *id).is_some_and(|member| {
                 member.is_listed = member.unsettled_since.is_some();
@@ -138,31 +138,31 @@ impl Members {
             })
         });
         let member = |id: &u64| self.all[index(*id)].as_ref();
-        self.ready.sort_unstable_by_key(|id| member(id).map(|member| member.turn));
+        self.ready.sort_unstable_by_key(|id| member(id).map(|member| member.rank));
         let mut looks = Vec::with_capacity(self.ready.len());
         looks.extend(self.ready.iter().filter_map(member).map(|member| member.look.clone()));
         looks
     }
 
-    /// Whether the response tells of this partition; notes what it says. A `request` that was
+    /// Whether the response includes this partition; notes what it says. A `request` that was
     /// overtaken settles only what no later one has named or found news for. If it settled nothing,
     /// a follower that keeps adding partitions would have all of them read with each request.
-    pub(super) fn note(&mut self, id: u64, told: Told, request: u64) -> bool {
+    pub(super) fn note(&mut self, id: u64, summary: PartitionSummary, request: u64) -> bool {
         let Some(member) = find(&mut self.all, id) else { return true };
-        let marks = Some((told.high_watermark, told.log_start_offset));
+        let marks = Some((summary.high_watermark, summary.log_start_offset));
         let changed = member.marks != marks;
         if request >= member.named_in {
             member.marks = marks;
         }
-        if told.has_records {
-            self.last_turn += 1;
-            member.turn = self.last_turn;
+        if summary.has_records {
+            self.last_rank += 1;
+            member.rank = self.last_rank;
         }
-        match told.settled {
+        match summary.settled {
             true => self.settle(id, request),
             false => member.unsettle(request, &mut self.ready),
         }
-        changed || told.must_tell
+        changed || summary.must_include
     }
 
     /// Whether the client has been sent only a lower high watermark, or none.

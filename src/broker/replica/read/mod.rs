@@ -1,4 +1,4 @@
-//! Fetches, answered: `session` tells which partitions are meant, `sweep` what is read of each, and
+//! Fetch handling: `session` decides which partitions are meant, `sweep` what is read of each, and
 //! `read_driver` waits for the disk and for news.
 //!
 //! # Fetch
@@ -18,8 +18,8 @@
 
 pub mod fetch;
 mod members;
-pub mod read_driver;
-pub mod session;
+pub(crate) mod read_driver;
+pub(crate) mod session;
 #[cfg(test)]
 mod session_test;
 pub(super) mod shards;

@@ -12,7 +12,7 @@ use crate::{
     base::ports::FileSlice,
     metadata::Image,
     replica::{table::ReplicaTable, wake_up::WakeUp},
-    sched::{Mute, OnClose, cold, memory::RESPONSES, turn},
+    sched::{Mute, OnClose, cold, memory::RESPONSES, time_slice},
 };
 
 /// So often a fetch has something read into memory before it waits for the disk itself.
@@ -24,7 +24,7 @@ const MEMORY_PAUSE: Duration = Duration::from_millis(500);
 
 /// One pass over the partitions of a fetch. The first is the default.
 #[derive(Debug, Default)]
-pub struct Pass {
+pub(crate) struct Pass {
     /// Partitions that have news, by the ids that their listener gave them.
     pub news: Vec<u64>,
     /// Whether it may wait for the disk.
@@ -36,7 +36,7 @@ pub struct Pass {
 /// What a pass came to.
 #[derive(Debug)]
 pub enum Seen {
-    /// An answer that need not wait.
+    /// A response that need not wait.
     Enough,
     /// Too little; all partitions that may bring more wake the fetch from now on.
     Little,
@@ -44,19 +44,6 @@ pub enum Seen {
     Cold(Vec<FileSlice>),
 }
 
-/// Goes on from what the first pass has `seen`, until there is enough, the time is over, or the
-/// client has gone on to its next request.
-pub async fn finish(
-    (wake_up, request): (&WakeUp, u64),
-    wait: Duration,
-    mut seen: Seen,
-    mut look: impl FnMut(Pass) -> Seen,
-) {
-    let mut waits = Waits::new(wake_up, request, wait);
-    while let Some(pass) = waits.next_pass(seen).await {
-        seen = look(pass);
-    }
-}
 
 /// The waits of one request.
 pub(crate) struct Waits<'a> {
@@ -87,7 +74,7 @@ impl<'a> Waits<'a> {
         let Self { wake_up, request, .. } = *self;
         match seen {
             Seen::Cold(slices) => {
-                // What fails here fails again in the next pass, and is told there.
+                // What fails here fails again in the next pass, and is reported there.
                 let warmed = cold::prefetch(slices).await.is_ok();
                 self.warmings += 1;
 
@@ -115,10 +102,10 @@ impl<'a> Waits<'a> {
 }
 
 impl Fetch {
-    /// Goes on from what the first pass has `seen`, until there is an answer.
+    /// Goes on from what the first pass has `seen`, until there is a response.
     pub async fn finish(&mut self, table: &ReplicaTable, image: &ArcSwap<Image>, mut seen: Seen) {
         let wake_up = Arc::clone(&self.context.wake_up);
-        let mut waits = Waits::new(&wake_up, self.context.request, self.ask.wait);
+        let mut waits = Waits::new(&wake_up, self.context.request, self.params.wait);
         let memory_deadline = waits.deadline + MEMORY_WAIT_MAX;
         let mut most_verified = 0;
 
@@ -179,8 +166,8 @@ impl Fetch {
         let _mute = Mute::new(OnClose::Cancel);
         loop {
             match unfinished {
-                Unfinished::Paused => turn::renew().await,
-                Unfinished::Congested(slot) => turn::wait_while(|| slot.is_congested()).await,
+                Unfinished::Paused => time_slice::renew().await,
+                Unfinished::Congested(slot) => time_slice::wait_while(|| slot.is_congested()).await,
             }
             match self.step(table, image) {
                 Ok(seen) => return seen,
@@ -197,12 +184,12 @@ mod tests {
     #[tokio::test]
     async fn what_never_stays_in_memory_is_waited_for_in_the_end() {
         let (wake_up, mut passes) = (WakeUp::new(), 0);
-        let look = |pass: Pass| {
+        let mut waits = Waits::new(&wake_up, wake_up.begin_request(), Duration::ZERO);
+        let mut seen = Seen::Cold(Vec::new());
+        while let Some(pass) = waits.next_pass(seen).await {
             passes += 1;
-            if pass.may_wait { Seen::Enough } else { Seen::Cold(Vec::new()) }
-        };
-        let request = wake_up.begin_request();
-        finish((&wake_up, request), Duration::ZERO, Seen::Cold(Vec::new()), look).await;
+            seen = if pass.may_wait { Seen::Enough } else { Seen::Cold(Vec::new()) };
+        }
         assert_eq!(passes, WARMINGS_MAX);
     }
 }

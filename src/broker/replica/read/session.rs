@@ -1,10 +1,10 @@
-//! Fetch sessions (KIP-227): what a client asked for last time, so that it may send and receive
-//! only differences. A pure machine; `shards` holds its lock. Rules: `FetchSession.java`,
+//! Fetch sessions (KIP-227): what a client requested last time, so that it may send and receive
+//! only differences. A pure state machine; `shards` holds its lock. Rules: `FetchSession.java`,
 //! `FetchSessionCacheShard.java`, `FetchManager.java`.
 //!
 //! Unlike there, a request does not look at every partition of its session: only at those it names,
-//! those that told the session's wake-up, and those that had something to tell last time. A session of
-//! 100,000 idle partitions costs nothing.
+//! those that notified the session's wake-up, and those that had something to return last time. A
+//! session of 100,000 idle partitions costs nothing.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,11 +17,11 @@ use crate::{
 /// A session that was idle this long gives way to any newcomer.
 pub(super) const EVICTION_IDLE: Duration = Duration::from_secs(120);
 /// The session id of a request without a session.
-pub const NO_SESSION: i32 = 0;
+pub(crate) const NO_SESSION: i32 = 0;
 /// The epoch of a full request that would like a session.
-pub const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a full request that closes its session, or wants none.
-pub const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// One partition of a fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,9 +47,9 @@ pub struct PartitionFetch {
 
 /// What a response says of a partition, as far as sessions care.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Told {
-    /// Records, an error, a divergence or a preferred replica: always told.
-    pub must_tell: bool,
+pub(crate) struct PartitionSummary {
+    /// Records, an error, a divergence or a preferred replica: always included.
+    pub must_include: bool,
     /// Whether the partition has records, and so goes to the end of the line.
     pub has_records: bool,
     /// Whether there is nothing to look at again before the partition has news.
@@ -62,17 +62,17 @@ pub struct Told {
 
 /// A partition to look at.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Look {
+pub struct PartitionRead {
     /// What it names itself by.
     pub id: u64,
-    /// What is asked of it.
+    /// What is requested from it.
     pub fetch: PartitionFetch,
 }
 
 /// What a partition's response depends on, besides the partition. Idle partitions are read again when
 /// it changes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Terms {
+pub(super) struct ReadOptions {
     /// A digest of the reader and the ACLs; `None` if it may read everything.
     pub(super) access: Option<u64>,
     /// Whether the isolation level is `read_committed`.
@@ -81,7 +81,7 @@ pub(super) struct Terms {
 
 #[derive(Debug)]
 struct Session {
-    terms: Terms,
+    opts: ReadOptions,
     by_id: bool,
     follower: Option<i64>,
     epoch: i32,
@@ -94,11 +94,11 @@ struct Session {
 }
 
 impl Session {
-    fn new(terms: Terms, ask: SessionAsk, now: Mono) -> Self {
+    fn new(opts: ReadOptions, params: SessionParams, now: Mono) -> Self {
         Self {
-            terms,
-            by_id: ask.by_id,
-            follower: ask.follower,
+            opts,
+            by_id: params.by_id,
+            follower: params.follower,
             epoch: 1,
             created: now,
             last_used: now,
@@ -113,13 +113,13 @@ impl Session {
     }
 
     /// Those of `ids` that are still members are to be looked at.
-    fn woken(&mut self, ids: &[u64]) -> Vec<Look> {
+    fn woken(&mut self, ids: &[u64]) -> Vec<PartitionRead> {
         let mut looks = Vec::with_capacity(ids.len());
         looks.extend(ids.iter().filter_map(|id| self.members.unsettle(*id, self.request).cloned()));
         looks
     }
 
-    /// How the answer to `request` is to be made. A session without partitions is over.
+    /// How the response to `request` is to be built. A session without partitions is over.
     fn context(&mut self, id: i32, incremental: bool, request: u64) -> FetchContext {
         let looks = self.members.looks();
         FetchContext {
@@ -133,18 +133,18 @@ impl Session {
     }
 }
 
-/// How the answer to one request is to be made.
+/// How the response to one request is to be built.
 #[derive(Debug, Clone)]
 pub struct FetchContext {
-    /// The partitions to look at, in the order of their turns.
-    pub looks: Vec<Look>,
+    /// The partitions to read, in order.
+    pub looks: Vec<PartitionRead>,
     /// Whether `looks` has every partition that is fetched, and none is left to wake the fetch.
     pub looks_at_all: bool,
     /// The session id that the response carries; 0 for none.
     pub session_id: i32,
-    /// Whether only changed partitions are told.
+    /// Whether only changed partitions are included.
     pub incremental: bool,
-    /// What partitions tell.
+    /// What partitions notify.
     pub wake_up: Arc<WakeUp>,
     /// The number to wait with.
     pub request: u64,
@@ -152,20 +152,20 @@ pub struct FetchContext {
 
 /// What a request says of sessions.
 #[derive(Debug, Clone, Copy)]
-pub struct SessionAsk {
+pub struct SessionParams {
     /// The session's id; 0 for none.
     pub id: i32,
     /// The request's number in the session; 0 and -1 are full requests.
     pub epoch: i32,
     /// Whether topics are named by id (Fetch v13 and later).
     pub by_id: bool,
-    /// The broker epoch of the follower that asks; followers may push consumers out of the cache.
+    /// The broker epoch of the fetching follower; followers may push consumers out of the cache.
     pub follower: Option<i64>,
 }
 
 /// The sessions of this broker, or a shard of them.
 #[derive(Debug)]
-pub struct FetchSessions {
+pub(crate) struct FetchSessions {
     slots_max: usize,
     /// Its ids leave the first as the remainder of a division by the second.
     shard: (usize, usize),
@@ -175,7 +175,8 @@ pub struct FetchSessions {
 impl FetchSessions {
     /// A cache of at most `slots_max` sessions (`max.incremental.fetch.session.cache.slots`).
     #[must_use]
-    pub fn new(slots_max: usize) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(slots_max: usize) -> Self {
         Self::shard(slots_max, 0, 1)
     }
 
@@ -194,15 +195,17 @@ impl FetchSessions {
         }
     }
 
-    /// Sessions held now.
+    /// Sessions cached now.
     #[must_use]
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Whether no session is held.
+    /// Whether no session is cached.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
@@ -210,27 +213,27 @@ impl FetchSessions {
     ///
     /// # Errors
     /// `FetchSessionIdNotFound`, `InvalidFetchSessionEpoch`, `FetchSessionTopicIdError`: errors of
-    /// the whole request; the client begins anew.
+    /// the whole request; the client starts over.
     pub(super) fn begin(
         &mut self,
-        terms: Terms,
-        ask: SessionAsk,
+        opts: ReadOptions,
+        params: SessionParams,
         wanted: Vec<PartitionFetch>,
         forgotten: Vec<PartitionFetch>,
         now: Mono,
         entropy: u64,
     ) -> Result<FetchContext, ErrorCode> {
-        if ask.epoch != INITIAL_EPOCH && ask.epoch != FINAL_EPOCH {
-            return self.resume(terms, ask, wanted, forgotten, now);
+        if params.epoch != INITIAL_EPOCH && params.epoch != FINAL_EPOCH {
+            return self.resume(opts, params, wanted, forgotten, now);
         }
-        self.close(ask.id);
-        let wants = ask.epoch == INITIAL_EPOCH && !wanted.is_empty();
+        self.close(params.id);
+        let wants = params.epoch == INITIAL_EPOCH && !wanted.is_empty();
         let has_room =
-            wants && (self.has_room() || self.evict(ask.follower.is_some(), wanted.len(), now));
+            wants && (self.has_room() || self.evict(params.follower.is_some(), wanted.len(), now));
         if has_room {
-            return Ok(self.open(terms, ask, wanted, now, entropy));
+            return Ok(self.open(opts, params, wanted, now, entropy));
         }
-        let looks = (0..).zip(wanted).map(|(id, fetch)| Look { id, fetch });
+        let looks = (0..).zip(wanted).map(|(id, fetch)| PartitionRead { id, fetch });
         let looks: Vec<_> = looks.collect();
         let wake_up = WakeUp::new();
         Ok(FetchContext {
@@ -245,49 +248,49 @@ impl FetchSessions {
 
     fn resume(
         &mut self,
-        terms: Terms,
-        ask: SessionAsk,
+        opts: ReadOptions,
+        params: SessionParams,
         wanted: Vec<PartitionFetch>,
         forgotten: Vec<PartitionFetch>,
         now: Mono,
     ) -> Result<FetchContext, ErrorCode> {
-        let session = self.sessions.get_mut(&ask.id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
-        if session.epoch != ask.epoch {
+        let session = self.sessions.get_mut(&params.id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        if session.epoch != params.epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
-        if session.by_id != ask.by_id {
+        if session.by_id != params.by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         let request = session.wake_up.begin_request();
         session.request = request;
         // A follower may have registered meanwhile. Partitions without news must hear of that too: its
         // broker epoch decides whether it may be in sync (`Replica.updateFetchStateOrThrow`).
-        if (session.follower, session.terms) != (ask.follower, terms) {
-            (session.follower, session.terms) = (ask.follower, terms);
+        if (session.follower, session.opts) != (params.follower, opts) {
+            (session.follower, session.opts) = (params.follower, opts);
             session.members.unsettle_all(request);
         }
         for fetch in wanted {
             session.put(fetch);
         }
         for fetch in forgotten {
-            session.members.forget(&fetch, ask.by_id);
+            session.members.forget(&fetch, params.by_id);
         }
         for id in session.wake_up.take() {
             session.members.unsettle(id, request);
         }
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         session.last_used = now;
-        let context = session.context(ask.id, true, request);
+        let context = session.context(params.id, true, request);
         if context.session_id == NO_SESSION {
-            self.sessions.remove(&ask.id);
+            self.sessions.remove(&params.id);
         }
         Ok(context)
     }
 
     fn open(
         &mut self,
-        terms: Terms,
-        ask: SessionAsk,
+        opts: ReadOptions,
+        params: SessionParams,
         wanted: Vec<PartitionFetch>,
         now: Mono,
         entropy: u64,
@@ -297,7 +300,7 @@ impl FetchSessions {
         while id.unsigned_abs() as usize % shards != number || self.sessions.contains_key(&id) {
             id = if id == i32::MAX { 1 } else { id + 1 };
         }
-        let mut session = Session::new(terms, ask, now);
+        let mut session = Session::new(opts, params, now);
         session.request = session.wake_up.begin_request();
         for fetch in wanted {
             session.put(fetch);
@@ -308,34 +311,44 @@ impl FetchSessions {
     }
 
     /// Partitions that have news while a request waits, to be looked at again. Those of a fetch without
-    /// a session are known to who asks: only their ids count.
-    pub fn woken(&mut self, context: &FetchContext, ids: &[u64]) -> Vec<Look> {
+    /// a session are known to the caller: only their ids count.
+    pub(crate) fn woken(&mut self, context: &FetchContext, ids: &[u64]) -> Vec<PartitionRead> {
         let session = self.sessions.get_mut(&context.session_id);
         session.map_or(Vec::new(), |session| session.woken(ids))
     }
 
-    /// Whether the response of `context` tells of `look`, of which it could say `told`. Asked once
-    /// for every partition that was looked at, when the response is final.
-    pub fn tell(&mut self, context: &FetchContext, look: &Look, told: Told) -> bool {
+    /// Whether the response of `context` includes `look`, whose result is `summary`. Called once
+    /// for every partition that was read, when the response is final.
+    pub(crate) fn should_include(
+        &mut self,
+        context: &FetchContext,
+        look: &PartitionRead,
+        summary: PartitionSummary,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(&context.session_id) else { return true };
-        session.members.note(look.id, told, context.request) || !context.incremental
+        session.members.note(look.id, summary, context.request) || !context.incremental
     }
 
     /// Whether the client of `context` has yet to be sent this high watermark of `look`.
-    pub(super) fn lacks(&mut self, context: &FetchContext, look: &Look, mark: Offset) -> bool {
+    pub(super) fn lacks(
+        &mut self,
+        context: &FetchContext,
+        look: &PartitionRead,
+        mark: Offset,
+    ) -> bool {
         let session = self.sessions.get_mut(&context.session_id);
         session.is_some_and(|session| session.members.lacks(look.id, mark))
     }
 
-    /// Instead of [`FetchSessions::tell`], for a settled partition that a later response will have.
-    pub(super) fn postpone(&mut self, context: &FetchContext, look: &Look) {
+    /// Instead of [`FetchSessions::should_include`], for a settled partition that a later response will have.
+    pub(super) fn postpone(&mut self, context: &FetchContext, look: &PartitionRead) {
         if let Some(session) = self.sessions.get_mut(&context.session_id) {
             session.members.settle(look.id, context.request);
             session.wake_up.note_raised(look.id);
         }
     }
 
-    /// Makes room for a newcomer of `size` partitions; `false` if no session may be pushed out.
+    /// Frees space for a new session of `size` partitions; `false` if no session may be evicted.
     fn evict(&mut self, privileged: bool, size: usize, now: Mono) -> bool {
         let idle = |s: &Session| now.since(s.last_used) > EVICTION_IDLE;
         let old = |s: &Session| now.since(s.created) > EVICTION_IDLE;

@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::session::{FINAL_EPOCH, FetchSessions, INITIAL_EPOCH, NO_SESSION, SessionAsk};
+use super::session::{FINAL_EPOCH, FetchSessions, INITIAL_EPOCH, NO_SESSION, SessionParams};
 
 const SHARDS_MAX: usize = 32;
 /// Eviction chooses within one shard, which needs some sessions to choose from.
@@ -13,7 +13,7 @@ const SLOTS_PER_SHARD_MIN: usize = 30;
 pub(in crate::replica) struct SessionShards(Box<[Mutex<FetchSessions>]>);
 
 impl SessionShards {
-    /// With room for `slots` sessions in all.
+    /// With capacity for `slots` sessions in all.
     pub(in crate::replica) fn new(slots: usize) -> Self {
         let count = (slots / SLOTS_PER_SHARD_MIN).clamp(1, SHARDS_MAX);
         let own = |shard| slots / count + usize::from(shard < slots % count);
@@ -31,16 +31,20 @@ impl SessionShards {
     }
 
     /// The shard that is to [`FetchSessions::begin`] the request. A new session goes to one with
-    /// room, if there is any.
-    pub(super) fn route(&self, ask: SessionAsk, entropy: u64) -> MutexGuard<'_, FetchSessions> {
+    /// a free slot, if there is any.
+    pub(super) fn route(
+        &self,
+        params: SessionParams,
+        entropy: u64,
+    ) -> MutexGuard<'_, FetchSessions> {
         let first = (entropy >> 48) as usize;
-        if ask.epoch == FINAL_EPOCH && ask.id == NO_SESSION {
+        if params.epoch == FINAL_EPOCH && params.id == NO_SESSION {
             return self.lock(first);
         }
-        if ask.epoch != INITIAL_EPOCH {
-            return self.of(ask.id);
+        if params.epoch != INITIAL_EPOCH {
+            return self.of(params.id);
         }
-        self.of(ask.id).close(ask.id);
+        self.of(params.id).close(params.id);
         let mut all = (first..first + self.0.len()).map(|number| self.lock(number));
         all.find(|shard| shard.has_room()).unwrap_or_else(|| self.lock(first))
     }
@@ -53,11 +57,11 @@ mod tests {
     use super::*;
     use crate::{
         base::{ErrorCode, Mono, Uuid},
-        replica::read::session::{PartitionFetch, Terms},
+        replica::read::session::{PartitionFetch, ReadOptions},
     };
 
     fn begin(shards: &SessionShards, id: i32, epoch: i32, entropy: u64) -> Result<i32, ErrorCode> {
-        let ask = SessionAsk { id, epoch, by_id: false, follower: None };
+        let params = SessionParams { id, epoch, by_id: false, follower: None };
         let wanted = PartitionFetch {
             topic: "t".into(),
             topic_id: Uuid::ZERO,
@@ -68,9 +72,9 @@ mod tests {
             last_fetched_epoch: -1,
             log_start_offset: -1,
         };
-        let begun = shards.route(ask, entropy).begin(
-            Terms::default(),
-            ask,
+        let begun = shards.route(params, entropy).begin(
+            ReadOptions::default(),
+            params,
             vec![wanted],
             vec![],
             Mono(0),

@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use super::{
     fetch::{Allowed, Done, Fetch, Part, Reader},
     read_driver::{Pass, Seen},
-    session::{Look, NO_SESSION, PartitionFetch},
+    session::{NO_SESSION, PartitionFetch, PartitionRead},
 };
 use crate::{
     base::{
@@ -23,7 +23,7 @@ use crate::{
     log::Cursor,
     metadata::Image,
     replica::{
-        partition::{Found, Reading, Refusal, Served, lead::FollowerRead},
+        partition::{ApiError, Found, Reading, Served, lead::FollowerRead},
         table::{ReplicaTable, Slot, TopicRef},
         wake_up::WakeUp,
     },
@@ -37,7 +37,7 @@ const PARTITION_BYTES: usize = 1 << 10;
 const SHARE_BYTES: usize = 1 << 20;
 
 /// Reading may take so much longer than a fetch's wait. Many large fetches that share a slow broker
-/// equally would otherwise all reach their clients' timeout, and none would be answered.
+/// equally would otherwise all reach their clients' timeout, and none would get a response.
 const READING_MAX: Duration = Duration::from_secs(2);
 
 /// How far a pass is.
@@ -60,10 +60,10 @@ impl Sweep {
         Self { is_new: true, ..Self::default() }
     }
 
-    /// The answer need not wait after an error, or for another place to read at. That a consumer's
-    /// partition is unknown is no such error as long as there are others to wait for
+    /// The response need not wait after an error, or for another place to read at. That a
+    /// consumer's partition is unknown is no such error as long as there are others to wait for
     /// (`KafkaApis.handleFetchRequest` keeps it out of what `ReplicaManager.fetchMessages` sees),
-    /// or the client would ask in circles. A follower asks for it no more for a while.
+    /// or the client would retry in a loop. A follower stops fetching it for a while.
     fn count(&mut self, done: &Done, is_unknown: &mut bool, is_consumer: bool) {
         self.next += 1;
         match &done.result {
@@ -72,7 +72,7 @@ impl Sweep {
                 self.available = self.available.saturating_add(read.found.available);
                 self.cold.extend(read.found.cold.clone());
             }
-            Err(Refusal { code: UnknownTopicId | UnknownTopicOrPartition, .. })
+            Err(ApiError { code: UnknownTopicId | UnknownTopicOrPartition, .. })
                 if (self.is_new || *is_unknown) && is_consumer =>
             {
                 *is_unknown = true;
@@ -95,7 +95,7 @@ impl Fetch {
     /// Begins another pass.
     pub(super) fn restart(&mut self, table: &ReplicaTable, pass: &Pass) {
         if !pass.news.is_empty() {
-            self.is_due |= matches!(self.ask.reader, Reader::Follower { prompt: true, .. });
+            self.is_due |= matches!(self.params.reader, Reader::Follower { prompt: true, .. });
             self.again(table, &pass.news);
         }
         self.sweep = Sweep { may_wait: pass.may_wait, is_last: pass.is_last, ..Sweep::default() };
@@ -113,7 +113,7 @@ impl Fetch {
 
     /// Whether it should respond with what it has.
     fn is_overdue(&self, now: Now) -> bool {
-        now.mono.since(self.began) > self.ask.wait + READING_MAX
+        now.mono.since(self.began) > self.params.wait + READING_MAX
     }
 
     /// Continues the pass.
@@ -139,13 +139,13 @@ impl Fetch {
         image: &ArcSwap<Image>,
         now: Now,
     ) -> Result<(), Unfinished> {
-        let is_consumer = self.ask.session.follower.is_none();
+        let is_consumer = self.params.session.follower.is_none();
         let mut allowance = STEP_BYTES;
         // The topic that was authorized last.
         let mut allowed = None;
 
         for Part { look, done, is_unknown, cursor } in parts.iter_mut().skip(self.sweep.next) {
-            // Records are read again, lest the answer become too long; the unknown is looked for.
+            // Records are read again, lest the response become too long; the unknown is looked for.
             let found = done.as_ref().and_then(|done| Some(&done.result.as_ref().ok()?.found));
             if *is_unknown || found.is_some_and(|f| f.len > 0 || f.cold.is_some()) {
                 *done = None;
@@ -167,7 +167,7 @@ impl Fetch {
                     return Err(Unfinished::Congested(slot));
                 }
                 Ok(slot) => self.read(table, image, &slot, look, cursor, now),
-                Err(refusal) => Err(refusal),
+                Err(rejection) => Err(rejection),
             };
             allowance = cursor.allowance.unwrap_or(0);
 
@@ -189,11 +189,11 @@ impl Fetch {
             && self.parts.iter().any(Part::awaits_bucket)
         {
             let wait = Duration::from_millis(tier.fetch_wait_ms.load(Ordering::Relaxed));
-            self.ask.wait = self.ask.wait.max(wait);
-            self.ask.bytes_min = self.ask.bytes_min.max(1);
+            self.params.wait = self.params.wait.max(wait);
+            self.params.bytes_min = self.params.bytes_min.max(1);
         }
 
-        self.is_due |= at_once || available >= self.ask.bytes_min;
+        self.is_due |= at_once || available >= self.params.bytes_min;
         self.is_due |= self.context.looks_at_all && self.parts.iter().all(|part| part.is_unknown);
         self.is_due = self.is_due || (is_new && self.owes_high_watermark(table));
 
@@ -203,7 +203,7 @@ impl Fetch {
         if !cold.is_empty() {
             return Some(Seen::Cold(cold));
         }
-        if self.is_due || is_last || self.ask.wait.is_zero() {
+        if self.is_due || is_last || self.params.wait.is_zero() {
             return Some(Seen::Enough);
         }
         // In a second pass, those that have some begin to wake the fetch, too.
@@ -216,8 +216,8 @@ impl Fetch {
         fetch: &PartitionFetch,
         table: &ReplicaTable,
         image: &ArcSwap<Image>,
-    ) -> Result<Arc<Slot>, Refusal> {
-        let topic = match self.ask.session.by_id {
+    ) -> Result<Arc<Slot>, ApiError> {
+        let topic = match self.params.session.by_id {
             true => TopicRef::Id(fetch.topic_id),
             false => TopicRef::Name(&fetch.topic),
         };
@@ -227,7 +227,7 @@ impl Fetch {
     /// Whether a follower that serves consumers lacks a high watermark. One that rose by this very
     /// fetch, or since the last, has woken nobody.
     fn owes_high_watermark(&self, table: &ReplicaTable) -> bool {
-        let is_prompt = matches!(self.ask.reader, Reader::Follower { prompt: true, .. });
+        let is_prompt = matches!(self.params.reader, Reader::Follower { prompt: true, .. });
         if !is_prompt || self.context.session_id == NO_SESSION {
             return false;
         }
@@ -246,13 +246,13 @@ impl Fetch {
         table: &ReplicaTable,
         image: &ArcSwap<Image>,
         slot: &Arc<Slot>,
-        Look { id, fetch }: &Look,
+        PartitionRead { id, fetch }: &PartitionRead,
         cursor: &mut Cursor,
         now: Now,
-    ) -> Result<Done, Refusal> {
+    ) -> Result<Done, ApiError> {
         let Sweep { is_new, may_wait, total, .. } = self.sweep;
         let is_first_read = is_new && cursor.bytes() == 0;
-        let mut room = self.ask.bytes_max.saturating_sub(total);
+        let mut room = self.params.bytes_max.saturating_sub(total);
         if self.is_overdue(now) && total + cursor.bytes() > 0 {
             room = room.min(cursor.bytes());
         }
@@ -260,19 +260,20 @@ impl Fetch {
             from: fetch.fetch_offset,
             max_bytes: usize::try_from(fetch.max_bytes).unwrap_or(0).min(room),
             at_least_one: total == 0,
-            isolation: self.ask.isolation,
+            isolation: self.params.isolation,
             may_wait,
         };
 
         let mut partition = slot.lock_for_io()?;
         let mut throttled = false;
-        let is_consumer = matches!(self.ask.reader, Reader::Consumer { .. });
+        let is_consumer = matches!(self.params.reader, Reader::Consumer { .. });
         let traffic = slot.traffic.as_ref().filter(|_| is_consumer);
         if let Some(traffic) = traffic.filter(|_| is_first_read) {
             traffic.fetched();
         }
-        let failed = |refusal: &Refusal| slot.traffic.iter().for_each(|t| t.fetch_failed(refusal));
-        let read = match &self.ask.reader {
+        let failed =
+            |rejection: &ApiError| slot.traffic.iter().for_each(|t| t.fetch_failed(rejection));
+        let read = match &self.params.reader {
             Reader::Follower { replica, epoch, .. } => {
                 throttled = partition.is_throttled_leader();
                 // One that is in sync always gets something, lest it fall out of the ISR
@@ -328,7 +329,7 @@ impl Fetch {
         // A download wakes the partition's readers.
         let is_remote = goes_on && partition.is_remote(reading.from);
         if settled || is_remote || (goes_on && !is_new) {
-            let listeners = match self.ask.reader {
+            let listeners = match self.params.reader {
                 Reader::Follower { .. } => &mut partition.followers,
                 Reader::Consumer { .. } => &mut partition.readers,
             };
@@ -346,10 +347,10 @@ impl Fetch {
         fetch: &'a PartitionFetch,
         last: &mut Option<(Uuid, &'a str)>,
         image: &ArcSwap<Image>,
-    ) -> Result<(), Refusal> {
-        let Some(Allowed { may, .. }) = &self.ask.allowed else { return Ok(()) };
+    ) -> Result<(), ApiError> {
+        let Some(Allowed { may, .. }) = &self.params.allowed else { return Ok(()) };
         let topic = Some((fetch.topic_id, &*fetch.topic));
-        match self.ask.session.by_id {
+        match self.params.session.by_id {
             _ if *last == topic => {}
             true => may(image.load().topics().by_id(fetch.topic_id).map(|topic| &*topic.name))?,
             false => may(Some(&fetch.topic))?,
@@ -364,7 +365,7 @@ impl Fetch {
         let mut news: Vec<_> = ids.iter().map(|id| (*id, false)).collect();
         news.sort_unstable_by_key(|(id, _)| *id);
         news.dedup();
-        let mut claim = |look: &Look| {
+        let mut claim = |look: &PartitionRead| {
             let found = news.binary_search_by_key(&look.id, |(id, _)| *id);
             found.is_ok_and(|at| !std::mem::replace(&mut news[at].1, true))
         };
@@ -385,7 +386,7 @@ impl ReplicaTable {
     ///
     /// # Errors
     /// `NotLeaderOrFollower`, storage errors.
-    pub fn read_for_share(
+    pub(crate) fn read_for_share(
         &self,
         (topic, partition): (Uuid, PartitionId),
         leader_epoch: LeaderEpoch,
@@ -393,13 +394,13 @@ impl ReplicaTable {
         (wake_up, id): (&Arc<WakeUp>, u64),
         listen: bool,
         now: Now,
-    ) -> Result<Found, Refusal> {
+    ) -> Result<Found, ApiError> {
         let slot = self.by_id(topic, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut partition = slot.lock_led(leader_epoch)?;
         partition.check_leader(-1)?;
         let found = match partition.read_on(reading, &mut Cursor::with_allowance(SHARE_BYTES), now)
         {
-            Err(refusal) if refusal.code == OffsetOutOfRange => {
+            Err(rejection) if rejection.code == OffsetOutOfRange => {
                 Found::nothing(partition.marks(now)?)
             }
             found => found?,

@@ -1,5 +1,5 @@
 //! The steps of a leader that write to the bucket: uploads, expiry, and the deletion of what a head
-//! has dropped. They run one at a time for each partition, in turn with surveys.
+//! has dropped. They run one at a time for each partition, never during a survey.
 
 use std::collections::VecDeque;
 
@@ -24,13 +24,13 @@ use crate::{
         build::{Builder, CHUNK_BYTES, Facts},
         hold::Hold,
         list::{Expiry, Summarized as _},
-        names::{Folder, INDEXES, LOG, MANIFEST},
+        names::{INDEXES, LOG, MANIFEST, PartitionPrefix},
         ownership::Token,
         rebuild_driver::key_of,
     },
 };
 
-/// Old leaders' requests may complete late, so a folder is surveyed again after a minute, and then
+/// Old leaders' requests may complete late, so a prefix is surveyed again after a minute, and then
 /// daily.
 const SURVEY_AGAIN_MS: [i64; 2] = [60_000, 86_400_000];
 /// After so many reads of uncached pages a read waits for the disk with the lock held.
@@ -123,7 +123,7 @@ impl Worker<'_> {
         }
         let hold = self.hold(&head);
         if hold != Hold::Nothing {
-            // Only a survey can tell what of it no point needs.
+            // Only a survey can show what of it no point needs.
             backlog.garbage.clear();
         }
         if backlog.hold != hold {
@@ -201,7 +201,8 @@ impl Worker<'_> {
 
     async fn edit(&self, view: &View, head: &Head) -> Result<Edit<'_>, TierError> {
         self.check_owner().await?;
-        Ok(Edit::of(self.tier, Folder::of(self.key, head), head, view.leader_epoch).await?)
+        Ok(Edit::of(self.tier, PartitionPrefix::of(self.key, head), head, view.leader_epoch)
+            .await?)
     }
 
     async fn expire(
@@ -223,8 +224,8 @@ impl Worker<'_> {
         };
         // A store that is full takes no new list. The start alone releases the segments, and the
         // survey deletes them.
-        let folder = Folder::of(self.key, head);
-        let listed = self.tier.segments_of(&folder, head, -1).await.map_err(|_| why.clone())?;
+        let prefix = PartitionPrefix::of(self.key, head);
+        let listed = self.tier.segments_of(&prefix, head, -1).await.map_err(|_| why.clone())?;
         let expired = listed.iter().take_while(|segment| expiry.takes(segment.sum())).last();
         if let Some(start) = expired.map(|last| last.sum().end).filter(|end| *end > head.start) {
             self.commit(view, Some(View::starting_at(head, start, start))).await?;
@@ -340,8 +341,8 @@ impl Worker<'_> {
         if backlog.attempts.len() >= ATTEMPTS_MAX {
             backlog.attempts.pop_first();
         }
-        let folder = Folder::of(self.key, head);
-        let sent = self.send_objects(view, (&folder, history), facts, bytes, &mut backlog.attempts);
+        let prefix = PartitionPrefix::of(self.key, head);
+        let sent = self.send_objects(view, (&prefix, history), facts, bytes, &mut backlog.attempts);
         let sent = sent.await;
         self.tier.copies.count(sent.as_ref().ok().map(|segment| segment.sum().bytes));
         sent
@@ -350,7 +351,7 @@ impl Worker<'_> {
     async fn send_objects(
         &self,
         view: &View,
-        (folder, history): (&Folder, &[Epoch]),
+        (prefix, history): (&PartitionPrefix, &[Epoch]),
         facts: Facts,
         bytes: u64,
         attempts: &mut Attempts,
@@ -361,7 +362,7 @@ impl Worker<'_> {
         let first = self.read(epoch, facts.from, end).await?;
         let base = BatchHeader::read(&first).map_or(facts.from, |h| h.base_offset.min(facts.from));
         let (id, mut builder) = (self.tier.entropy.uuid(), Builder::new(facts, base));
-        let name = folder.object(&Segment { base, id: id.to_string(), ..Segment::default() }, LOG);
+        let name = prefix.object(&Segment { base, id: id.to_string(), ..Segment::default() }, LOG);
         attempts.insert(id, None);
         let mut upload = store.upload(&name).await.map_err(text)?;
         if let Err(why) = self.send_batches(&mut *upload, &mut builder, first, (epoch, end)).await {
@@ -369,10 +370,10 @@ impl Worker<'_> {
             return Err(why);
         }
         upload.finish().await.map_err(text)?;
-        let built = builder.finish(folder, id, history, (self.host.node_id(), view.now_ms));
-        store.put(&folder.object(&built.segment, INDEXES), built.indexes).await.map_err(text)?;
+        let built = builder.finish(prefix, id, history, (self.host.node_id(), view.now_ms));
+        store.put(&prefix.object(&built.segment, INDEXES), built.indexes).await.map_err(text)?;
         attempts.insert(id, Some(end));
-        store.put(&folder.object(&built.segment, MANIFEST), built.manifest).await.map_err(text)?;
+        store.put(&prefix.object(&built.segment, MANIFEST), built.manifest).await.map_err(text)?;
         Ok(built.segment)
     }
 

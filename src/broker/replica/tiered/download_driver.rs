@@ -10,25 +10,25 @@ use crate::{
     metadata::tiers::Head,
     net::bucket::StoreError,
     pb::tier::Segment,
-    tier::{SKIP_DEFECTS, list::Summarized as _, names::Folder},
+    tier::{SKIP_DEFECTS, list::Summarized as _, names::PartitionPrefix},
 };
 
 impl Worker<'_> {
     /// The inner error is the bucket's.
     async fn download_segment(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         segment: &Segment,
         from: Offset,
         offsets: Range<Offset>,
     ) -> Result<Result<(), StoreError>, String> {
-        let index = match self.tier.load_index(folder, segment).await {
+        let index = match self.tier.load_index(prefix, segment).await {
             Ok(index) => index,
             Err(e) => return Ok(Err(e)),
         };
         let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= from);
         for number in first.saturating_sub(1)..index.layout.chunks.len() {
-            let (chunk, offsets) = match self.tier.load_chunk(folder, segment, &index, number).await
+            let (chunk, offsets) = match self.tier.load_chunk(prefix, segment, &index, number).await
             {
                 Ok(chunk) => (chunk, offsets.clone()),
                 Err(e) => return Ok(Err(e)),
@@ -56,11 +56,11 @@ impl Worker<'_> {
     }
 
     async fn download_from(&self, head: &Head, log_end: Offset) -> Result<(), DownloadError> {
-        let (folder, start) = (Folder::of(self.key, head), head.start);
+        let (prefix, start) = (PartitionPrefix::of(self.key, head), head.start);
         let from = log_end.max(start);
-        for segment in self.tier.segments_of(&folder, head, from).await.map_err(text)? {
+        for segment in self.tier.segments_of(&prefix, head, from).await.map_err(text)? {
             let offsets = start..segment.sum().end;
-            match self.download_segment(&folder, &segment, from, offsets.clone()).await? {
+            match self.download_segment(&prefix, &segment, from, offsets.clone()).await? {
                 Ok(()) => {}
                 Err(e) if e.is_request_failure() => return Err(text(e).into()),
                 Err(e) if head.skips_defects => tracing::error!(

@@ -113,7 +113,7 @@ impl Host for TierDriver {
 struct Queue {
     order: VecDeque<Key>,
     queued: BTreeSet<Key>,
-    /// Whether each was asked for again since its step began.
+    /// Whether each was requested again since its step began.
     running: BTreeMap<Key, bool>,
 }
 
@@ -137,7 +137,7 @@ impl Queue {
 /// Whether the broker that deletes the objects of deleted topics, and uploads the metadata, is
 /// `me`.
 #[must_use]
-pub fn is_janitor(image: &Image, me: NodeId) -> bool {
+pub fn runs_cleanup(image: &Image, me: NodeId) -> bool {
     let able = image
         .brokers()
         .alive()
@@ -184,7 +184,7 @@ impl TierDriver {
         if let Some(head) =
             image.tiers().heads().get(&key).filter(|_| lane == Lane::Copy && is_gone(&image, key))
         {
-            let is_due = !image.holds_deletion() && is_janitor(&image, self.table.node_id);
+            let is_due = !image.holds_deletion() && runs_cleanup(&image, self.table.node_id);
             let done = if is_due { self.purge(&worker, head).await } else { Ok(()) };
             return done
                 .map(|()| false)
@@ -231,7 +231,7 @@ impl TierDriver {
         };
         let slots = self.table.tiered_slots(&image).into_iter().filter(has_work);
         let mut all: Vec<_> = slots.map(|slot| ((slot.topic_id, slot.partition), true)).collect();
-        if is_janitor(&image, self.table.node_id) {
+        if runs_cleanup(&image, self.table.node_id) {
             all.extend(
                 image
                     .tiers()

@@ -240,15 +240,15 @@ impl Worker<'_> {
     /// Removes the objects of a partition that has no head, and whose topic is gone or unknown.
     pub(crate) async fn clean_unknown(&self, executes: bool) -> Result<String, TierError> {
         let topic = self.tier.newest_root(self.key).await.map_err(text)?.folder;
-        let folder = crate::tier::names::Folder { topic, key: self.key };
-        let names = self.tier.unlisted(&folder, None).await.map_err(text)?;
+        let prefix = crate::tier::names::PartitionPrefix { topic, key: self.key };
+        let names = self.tier.unlisted(&prefix, None).await.map_err(text)?;
         if executes {
             self.check_deleter().await?;
             // The controller knows better than this broker whether the topic exists.
             self.host.commit(self.key, -1, 0, None).await?;
-            self.delete(&Head::empty(&folder.topic, 0, 1), &names, Reason::Cleaned).await?;
+            self.delete(&Head::empty(&prefix.topic, 0, 1), &names, Reason::Cleaned).await?;
         }
         let what = removal(executes, &names, self.tier);
-        Ok(format!("{}-{} (topic id {}): {what}", folder.topic, self.key.1, self.key.0))
+        Ok(format!("{}-{} (topic id {}): {what}", prefix.topic, self.key.1, self.key.0))
     }
 }

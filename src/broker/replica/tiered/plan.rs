@@ -35,7 +35,7 @@ pub struct View {
     pub from: Offset,
     /// The local segments from there on.
     pub spans: Vec<Span>,
-    /// What DeleteRecords has asked for.
+    /// What DeleteRecords has requested.
     pub wanted_start: Offset,
     /// Records below it have waited for `vltava.remote.storage.max.age.ms`.
     pub overdue_below: Offset,
@@ -60,7 +60,7 @@ pub struct View {
 #[derive(Debug, Clone)]
 pub(in crate::replica) struct Cut {
     pub(in crate::replica) end: Offset,
-    /// The producers there, which only a replay could tell later.
+    /// The producers there, which only a replay could recover later.
     pub(in crate::replica) snapshot: Bytes,
 }
 
@@ -106,7 +106,7 @@ impl View {
 
     /// Whether the active segment is to be closed, so that it can be uploaded.
     #[must_use]
-    pub fn closes_active(&self) -> bool {
+    pub(crate) fn closes_active(&self) -> bool {
         let Some(config) = self.config.filter(|config| config.copies) else { return false };
         // Behind a backlog, more segments would not be uploaded any sooner.
         let [active] = &self.spans[..] else { return false };
@@ -138,7 +138,7 @@ impl View {
 
     /// What retention takes, if the lists have to change for it or for DeleteRecords.
     #[must_use]
-    pub fn remote_expiry(&self) -> Option<Expiry> {
+    pub(crate) fn remote_expiry(&self) -> Option<Expiry> {
         let head = self.head.as_ref()?;
         let (first, expiry) = (head.first?, self.expiry(head)?);
         (head.listed_start < head.start || { expiry }.takes(first)).then_some(expiry)

@@ -72,7 +72,7 @@ impl Worker<'_> {
         for (index, segment) in own.list.segments.iter().enumerate() {
             let offsets = segment.base.max(covered)..segment.sum().end;
             covered = offsets.end;
-            let corrupt = || format!("{} is corrupt", own.inventory.folder.object(segment, "*"));
+            let corrupt = || format!("{} is corrupt", own.inventory.prefix.object(segment, "*"));
             let why = self.tier.defect(&own.inventory, segment).map(text);
             let why = why.or_else(|| bad.contains(&segment.id).then(corrupt));
             defects.extend(why.map(|why| Defect { index, offsets, why }));

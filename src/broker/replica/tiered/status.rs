@@ -42,7 +42,7 @@ pub struct Work {
     trims: OnceLock<Trims>,
 }
 
-/// An order that waits for its partition's turn.
+/// An order queued for its partition.
 #[derive(Debug)]
 pub(super) struct Ordered {
     pub(super) order: Order,
@@ -62,7 +62,7 @@ impl Work {
         outcome
     }
 
-    /// The followers whose local log start has moved. An idle one would not tell its leader.
+    /// The followers whose local log start has moved. An idle one would not notify its leader.
     pub(in crate::replica) fn trims(&self) -> &Trims {
         self.trims.get_or_init(|| Trims::new(TRIMS_MAX))
     }
@@ -74,7 +74,7 @@ impl Work {
     }
 
     /// Has the driver look at a partition before its next round.
-    pub fn hurry(&self, key: Key) {
+    pub(crate) fn hurry(&self, key: Key) {
         if self.tier.get().is_some() {
             self.urgent.lock().insert(key);
             self.waker.wake();

@@ -22,7 +22,7 @@ use crate::{
         adopt::Candidate,
         hold::Hold,
         list::{self, Summarized as _},
-        names::{self, Folder},
+        names::{self, PartitionPrefix},
         rebuild::History,
         rebuild_driver::{Found, Wanted, key_of},
     },
@@ -58,7 +58,7 @@ impl Worker<'_> {
     async fn has_locally(
         &self,
         view: &View,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         candidate: &Candidate,
     ) -> Result<bool, String> {
         let segment = candidate.entry(candidate.described.end_offset + 1);
@@ -66,9 +66,9 @@ impl Worker<'_> {
         if end <= view.local_start || end > view.log_end {
             return Ok(end <= view.local_start);
         }
-        let index = self.tier.load_index(folder, &segment).await.map_err(text)?;
+        let index = self.tier.load_index(prefix, &segment).await.map_err(text)?;
         let last = index.layout.chunks.len().saturating_sub(1);
-        let chunk = self.tier.load_chunk(folder, &segment, &index, last).await.map_err(text)?;
+        let chunk = self.tier.load_chunk(prefix, &segment, &index, last).await.map_err(text)?;
         let Some((remote, _)) = batches(&chunk).map_while(Result::ok).last() else {
             return Ok(true);
         };
@@ -86,18 +86,22 @@ impl Worker<'_> {
     }
 
     async fn own_list(&self, head: &Head) -> Result<Found, String> {
-        let folder = Folder::of(self.key, head);
+        let prefix = PartitionPrefix::of(self.key, head);
         if head.has_segments() {
-            return self.tier.find(&folder, Wanted::of(head)).await.map_err(text);
+            return self.tier.find(&prefix, Wanted::of(head)).await.map_err(text);
         }
-        let lists = self.tier.lists_of(&folder).await.map_err(text)?;
-        let inventory = self.tier.inventory(folder, lists).await.map_err(text)?;
+        let lists = self.tier.lists_of(&prefix).await.map_err(text)?;
+        let inventory = self.tier.inventory(prefix, lists).await.map_err(text)?;
         let list = List { start: head.start, ..List::default() };
         Ok(Found { list, root: None, inventory, problems: Vec::new() })
     }
 
     /// `None` if no restore point needs anything that `head` does not.
-    async fn needed(&self, head: &Head, folder: &Folder) -> Result<Option<Needed>, String> {
+    async fn needed(
+        &self,
+        head: &Head,
+        prefix: &PartitionPrefix,
+    ) -> Result<Option<Needed>, String> {
         let oldest = match self.hold(head) {
             Hold::Nothing => return Ok(None),
             Hold::Everything => return Ok(Some(Needed::default())),
@@ -109,7 +113,7 @@ impl Worker<'_> {
             lists: BTreeSet::new(),
         };
         if oldest.has_segments() {
-            match self.tier.load_list(folder, &oldest.root).await {
+            match self.tier.load_list(prefix, &oldest.root).await {
                 Ok(root) => needed.lists.extend(root.pages.into_iter().map(|page| page.name)),
                 Err(failed) if failed.is_request_failure() => return Err(text(failed)),
                 // Its pages are unknown.
@@ -133,18 +137,18 @@ impl Worker<'_> {
         });
         let in_use = own.list.segments.iter().map(key_of).collect();
         let (inventory, lists) = (&own.inventory, roots.collect());
-        let needed = self.needed(head, &inventory.folder).await?;
+        let needed = self.needed(head, &inventory.prefix).await?;
         let mut evidence =
             Evidence { head, inventory, lists, segments: in_use, described: Vec::new(), needed };
         let described = self.tier.describe(inventory, evidence.to_describe(view.from)).await;
         evidence.described = described.map_err(text)?.into_iter().map(|(c, _)| c).collect();
-        let url = self.tier.store.url(&inventory.folder.segments());
+        let url = self.tier.store.url(&inventory.prefix.segments());
         let mut fork = None;
         let last = evidence.beyond().max_by_key(|c| c.described.end_offset);
         let is_intact = own.root.as_ref().map_or("", |(name, _)| name) == head.root;
         if let Some(last) = last.filter(|c| view.config.is_some() && !backlog.has_attempted(c.id))
             && !(is_intact && evidence.is_superseded(view.from, view.leader_epoch))
-            && !self.has_locally(view, &inventory.folder, last).await?
+            && !self.has_locally(view, &inventory.prefix, last).await?
         {
             let keep = match head.is_backup {
                 true => "A read-only `vltava restore` can serve them",
@@ -169,8 +173,8 @@ impl Worker<'_> {
         Ok(Survey { own, unlisted, fork, is_behind })
     }
 
-    /// Deletes what was in the folder before a commit of ours, and is not in that head. No request
-    /// that is still on its way can list it then, and an old leader's commit fails.
+    /// Deletes what was under the prefix before a commit of ours, and is not in that head. No
+    /// request that is still on its way can list it then, and an old leader's commit fails.
     pub(super) async fn delete_fenced(
         &self,
         view: &View,
@@ -196,8 +200,9 @@ impl Worker<'_> {
         list: List,
     ) -> Result<(), TierError> {
         self.check_owner().await?;
-        let (folder, version) = (Folder::of(self.key, head), (sequence, view.leader_epoch));
-        let edit = Edit::replacing(self.tier, folder, head, version, list);
+        let (prefix, version) =
+            (PartitionPrefix::of(self.key, head), (sequence, view.leader_epoch));
+        let edit = Edit::replacing(self.tier, prefix, head, version, list);
         self.commit(view, Some(edit.finish().await.map_err(text)?.0)).await
     }
 
@@ -212,7 +217,8 @@ impl Worker<'_> {
             is_start_unknown: !head.has_segments(),
             history: History::after(head),
         };
-        let found = self.tier.find(&Folder::of(self.key, head), wanted).await.map_err(text)?;
+        let found =
+            self.tier.find(&PartitionPrefix::of(self.key, head), wanted).await.map_err(text)?;
         let Some(all) = list::total(&found.list) else { return Ok(false) };
         let (from, to) = (found.list.start, all.end);
         if !(view.local_start..=view.log_end).contains(&to)
@@ -283,7 +289,7 @@ impl Worker<'_> {
                 backlog.is_surveyed = false;
                 return Ok(true);
             }
-            // New uploads must go on. The local segment stays, and its read-back asks again.
+            // New uploads must go on. The local segment stays, and its read-back retries.
             Err(why) => tracing::warn!(
                 topic = %view.topic,
                 partition = self.key.1,
@@ -321,13 +327,13 @@ impl Worker<'_> {
         if !head.has_segments() || head.is_backup {
             return Ok(false);
         }
-        let (folder, store) = (Folder::of(self.key, head), &self.tier.store);
-        let newest = store.list(&folder.lists(), &names::is_root).await.map_err(text)?.pop();
+        let (prefix, store) = (PartitionPrefix::of(self.key, head), &self.tier.store);
+        let newest = store.list(&prefix.lists(), &names::is_root).await.map_err(text)?.pop();
         let owner_start = match &newest {
             Some(name) if name == seen => return Ok(false),
-            Some(name) => self.tier.load_list(&folder, name).await.map_or(0, |root| root.start),
+            Some(name) => self.tier.load_list(&prefix, name).await.map_or(0, |root| root.start),
             // All has expired, unless the lists are merely lost.
-            None if store.list(&folder.segments(), &|_| true).await.map_err(text)?.is_empty() => {
+            None if store.list(&prefix.segments(), &|_| true).await.map_err(text)?.is_empty() => {
                 head.end()
             }
             None => 0,
@@ -335,7 +341,7 @@ impl Worker<'_> {
         let mut start = owner_start;
         // The owner keeps the segments of a restore point below its own start, until that expires.
         if head.restored.is_some() && start > head.start {
-            let inventory = self.tier.inventory(folder, Vec::new()).await.map_err(text)?;
+            let inventory = self.tier.inventory(prefix, Vec::new()).await.map_err(text)?;
             start = inventory.segments.keys().next().map_or(start, |(base, _)| start.min(*base));
         }
         if start > head.start {

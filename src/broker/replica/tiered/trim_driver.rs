@@ -14,7 +14,7 @@ use crate::{
         Partition,
         local_copy::{BadSegment, ReadBackWork, within_local_retention},
     },
-    tier::{list::Summarized as _, names::Folder},
+    tier::{list::Summarized as _, names::PartitionPrefix},
 };
 
 /// A bad segment may be put back, so it is read again and again, at about 4 MB/s on average.
@@ -50,9 +50,9 @@ impl Worker<'_> {
     }
 
     async fn listed(&self, head: &Head, from: Offset) -> Result<Vec<Segment>, String> {
-        let folder = Folder::of(self.key, head);
+        let prefix = PartitionPrefix::of(self.key, head);
         self.tier
-            .segments_of(&folder, head, from.max(head.start))
+            .segments_of(&prefix, head, from.max(head.start))
             .await
             .map_err(|e| self.stalled(&e))
     }
@@ -69,8 +69,8 @@ impl Worker<'_> {
         segment: &Segment,
         offsets: Range<Offset>,
     ) -> Result<bool, String> {
-        let folder = Folder::of(self.key, head);
-        let why = match self.tier.read_back(&folder, segment, offsets).await {
+        let prefix = PartitionPrefix::of(self.key, head);
+        let why = match self.tier.read_back(&prefix, segment, offsets).await {
             Ok(()) => return Ok(true),
             Err(failed) if failed.is_request_failure() => return Err(self.stalled(&failed)),
             Err(defect) => self.stalled(&defect),

@@ -43,7 +43,7 @@ pub(super) struct Evidence<'a> {
     /// The lists and segments that are in use.
     pub(super) lists: BTreeSet<&'a str>,
     pub(super) segments: BTreeSet<SegmentKey>,
-    /// Of the segments that [`Evidence::to_describe`] has asked for, those with a manifest.
+    /// Of the segments that [`Evidence::to_describe`] has requested, those with a manifest.
     pub(super) described: Vec<Candidate>,
     pub(super) needed: Option<Needed>,
 }
@@ -124,7 +124,7 @@ impl Evidence<'_> {
             }
             let is_old = names::sequence_of(name).is_some_and(|n| n <= self.head.sequence + 1);
             let kind = if is_old { &mut sorted.released } else { &mut sorted.unknown };
-            kind.push(self.inventory.folder.list(name));
+            kind.push(self.inventory.prefix.list(name));
         }
         for key @ (base, id) in self.unlisted() {
             let kind = match attempts.get(&id) {
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
     use crate::{
         metadata::tiers::Summary,
-        tier::{foreign::Described, names::Folder},
+        tier::{foreign::Described, names::PartitionPrefix},
     };
 
     /// The kind of one unlisted segment, if the log has the offsets 100 to 200.
@@ -162,7 +162,7 @@ mod tests {
         let head = Head { all, released_below: released, ..Head::empty("t", 100, 5) };
         let objects = names::SUFFIXES.iter().map(|suffix| ((*suffix).to_owned(), 1)).collect();
         let inventory = Inventory {
-            folder: Folder::of((Uuid::ONE, 0), &head),
+            prefix: PartitionPrefix::of((Uuid::ONE, 0), &head),
             lists: Vec::new(),
             segments: [((offsets.start, Uuid::ONE), objects)].into(),
         };

@@ -17,7 +17,7 @@ use crate::{
     net::bucket::StoreError,
     pb::tier::Epoch,
     replica::partition::Partition,
-    tier::{Edit, NotOwner, Tier, TierError, adopt, hold::Hold, names::Folder},
+    tier::{Edit, NotOwner, Tier, TierError, adopt, hold::Hold, names::PartitionPrefix},
 };
 
 /// A committed head reaches its leader within these pauses.
@@ -40,8 +40,8 @@ pub trait Host: Send + Sync {
     /// Writes the checkpoints that a truncation has made due, and starts what a new leader needs.
     fn settle(&self, key: Key) -> BoxFuture<'_, ()>;
 
-    /// Asks the controller to replace the head with the sequence `previous`. After an error it may
-    /// have done so, or may still.
+    /// Requests that the controller replace the head with the sequence `previous`. After an error
+    /// it may have done so, or may still.
     fn commit(
         &self,
         key: Key,
@@ -110,7 +110,7 @@ impl Worker<'_> {
         let Some(view) = self.view().await? else { return Ok(false) };
         let Some(mut head) = view.next_start() else { return Ok(false) };
         if view.head.is_none() {
-            // The folder's name also has a dash and the topic id.
+            // The prefix also has a dash and the topic id.
             head.folder.truncate(self.tier.store.name_part_bytes_max().saturating_sub(23));
         }
         self.commit(&view, Some(head)).await.map(|()| true)
@@ -132,39 +132,40 @@ impl Worker<'_> {
         if awaits && head.is_restoring && log_end < head.end() {
             self.download(&head, log_end).await?;
         }
-        let folder = Folder::of(self.key, &head);
+        let prefix = PartitionPrefix::of(self.key, &head);
         if !head.is_settled() {
             let Some(view) = self.view().await?.filter(|view| view.head.as_ref() == Some(&head))
             else {
                 return Ok(false);
             };
             let settled = match head.state() {
-                State::TakenOver => self.adopt(&view, &head, folder).await?,
-                _ => self.find(&view, &head, &folder).await?,
+                State::TakenOver => self.adopt(&view, &head, prefix).await?,
+                _ => self.find(&view, &head, &prefix).await?,
             };
             return self.commit(&view, Some(settled)).await.map(|()| true);
         }
         if must_restart {
-            let producers = self.producers_at_end(&folder, &head).await?;
+            let producers = self.producers_at_end(&prefix, &head).await?;
             self.with(move |p, now| p.restart_at(&head, producers, now)).await?.map_err(text)?;
             self.host.settle(self.key).await;
         }
         if awaits {
             let resumed = self.with(Partition::resume_leading).await?;
-            resumed.map_err(|refusal| refusal.message.unwrap_or_else(|| text(refusal.code)))?;
+            resumed
+                .map_err(|rejection| rejection.message.unwrap_or_else(|| text(rejection.code)))?;
             self.host.settle(self.key).await;
         }
         Ok(must_restart)
     }
 
-    /// The producers with which a log continues `head`. If the last segment cannot tell, the
+    /// The producers with which a log continues `head`. If the last segment lacks them, the
     /// partition must still serve the others.
     async fn producers_at_end(
         &self,
-        folder: &Folder,
+        prefix: &PartitionPrefix,
         head: &Head,
     ) -> Result<Vec<(i64, ProducerEntry)>, String> {
-        let why = match self.tier.load_producers(folder, head).await {
+        let why = match self.tier.load_producers(prefix, head).await {
             Err(e @ (StoreError::Missing(_) | StoreError::Corrupt(..))) => e,
             loaded => return loaded.map_err(text),
         };
@@ -173,11 +174,11 @@ impl Worker<'_> {
         // no marker of it can be read.
         if self.view().await?.is_some() {
             let mut segments =
-                self.tier.segments_of(folder, head, head.start).await.map_err(text)?;
+                self.tier.segments_of(prefix, head, head.start).await.map_err(text)?;
             segments.pop();
             segments.retain(|segment| !segment.is_cut);
             for segment in segments.iter().rev() {
-                match self.tier.producers_after(folder, segment).await {
+                match self.tier.producers_after(prefix, segment).await {
                     Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => {}
                     loaded => return loaded.map_err(text),
                 }
@@ -187,10 +188,15 @@ impl Worker<'_> {
     }
 
     /// After a quorum recovery the bucket may be ahead of the head.
-    async fn find(&self, view: &View, head: &Head, folder: &Folder) -> Result<Head, TierError> {
+    async fn find(
+        &self,
+        view: &View,
+        head: &Head,
+        prefix: &PartitionPrefix,
+    ) -> Result<Head, TierError> {
         // A recovery gives a partition without a head one that starts at 0.
         let known = |end| (end > 0 || head.has_segments()).then_some(head.start..end);
-        let found = |end| self.tier.newest_after(folder, known(end), head);
+        let found = |end| self.tier.newest_after(prefix, known(end), head);
         let mut newest = found(head.start).await.map_err(text)?;
         let end = newest.found.as_ref().map_or(head.start, |(found, ..)| found.end());
         // Otherwise what ends below the local log has expired since.
@@ -219,7 +225,12 @@ impl Worker<'_> {
     }
 
     /// Lists the segments that Apache Kafka has uploaded.
-    async fn adopt(&self, view: &View, head: &Head, folder: Folder) -> Result<Head, TierError> {
+    async fn adopt(
+        &self,
+        view: &View,
+        head: &Head,
+        prefix: PartitionPrefix,
+    ) -> Result<Head, TierError> {
         self.tier.check_owner(&self.host.tiers()).await?;
         let saved = self.with(|p, _| p.log.kafka_epochs()).await?.map_err(text)?;
         let none = "this replica was not taken over from Apache Kafka, so it does not know the \
@@ -228,13 +239,13 @@ impl Worker<'_> {
         let all = if history.is_empty() {
             Vec::new()
         } else {
-            self.tier.load_candidates(&folder, usize::MAX).await.map_err(text)?
+            self.tier.load_candidates(&prefix, usize::MAX).await.map_err(text)?
         };
         let segments = adopt::chain(all, &history, (view.local_start, view.log_end)).map_err(|gap| {
             format!(
                 "offsets {} to {} are neither local nor in {}: check {URL}, or give up the remote \
                  records with `vltava delete-records` up to offset {}",
-                gap.start, gap.end - 1, self.tier.store.url(&folder.segments()), view.local_start
+                gap.start, gap.end - 1, self.tier.store.url(&prefix.segments()), view.local_start
             )
         })?;
         let start = segments
@@ -242,14 +253,14 @@ impl Worker<'_> {
             .zip(history.first())
             .map_or(view.local_start, |(s, e)| s.base.max(e.start));
         // Above the lists from before a rollback.
-        let lists = self.tier.store.list(&folder.lists(), &|_| true).await.map_err(text)?;
+        let lists = self.tier.store.list(&prefix.lists(), &|_| true).await.map_err(text)?;
         let sequence = lists
             .iter()
             .filter_map(|name| crate::tier::names::sequence_of(name))
             .fold(head.sequence, u64::max);
         let empty = Head::empty(&head.folder, start, sequence);
         let mut edit =
-            Edit::of(self.tier, folder, &empty, view.leader_epoch).await.map_err(text)?;
+            Edit::of(self.tier, prefix, &empty, view.leader_epoch).await.map_err(text)?;
         edit.append(start, segments, &history);
         Ok(edit.finish().await.map_err(text)?.0)
     }
@@ -289,8 +300,9 @@ impl Worker<'_> {
     ///
     /// # Errors
     /// Why the step failed.
-    pub async fn purge(&self, head: &Arc<Head>) -> Result<(), TierError> {
-        let all = self.tier.unlisted(&Folder::of(self.key, head), None).await.map_err(text)?;
+    pub(crate) async fn purge(&self, head: &Arc<Head>) -> Result<(), TierError> {
+        let all =
+            self.tier.unlisted(&PartitionPrefix::of(self.key, head), None).await.map_err(text)?;
         self.check_deleter().await?;
         self.delete(head, &all, Reason::TieredTopicDeleted).await?;
         self.host.commit(self.key, -1, head.sequence, None).await

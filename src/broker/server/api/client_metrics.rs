@@ -24,22 +24,22 @@ pub(crate) fn subscriptions(
         id => id,
     };
     let now = broker.clock.now().mono;
-    let asked = match broker.client_metrics.subscribe(id, caller, &broker.image(), now) {
-        Ok(asked) => asked,
+    let requested = match broker.client_metrics.subscribe(id, caller, &broker.image(), now) {
+        Ok(requested) => requested,
         Err(error_code) => {
             return GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
         }
     };
     GetTelemetrySubscriptionsResponse {
         client_instance_id: id,
-        subscription_id: asked.id,
+        subscription_id: requested.id,
         accepted_compression_types: CODECS.map(|codec| codec.id().cast_signed()).to_vec(),
-        push_interval_ms: asked.interval_ms,
+        push_interval_ms: requested.interval_ms,
         telemetry_max_bytes: i32::try_from(broker.settings.net.telemetry_max_bytes)
             .unwrap_or(i32::MAX),
         // A push that is lost takes nothing away from sums.
         delta_temporality: false,
-        requested_metrics: asked.metrics.iter().cloned().collect(),
+        requested_metrics: requested.metrics.iter().cloned().collect(),
         ..Default::default()
     }
 }

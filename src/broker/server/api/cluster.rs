@@ -160,7 +160,7 @@ pub(crate) async fn update_features(
     let command = pb::UpdateFeatures {
         updates: updates.collect(),
         validate_only: request.validate_only,
-        // From version 2 on an answer is for all of them.
+        // From version 2 on one result is for all of them.
         each: caller.version < 2,
         voters_unknown: None,
     };

@@ -172,7 +172,7 @@ fn resource(kind: i8, name: String) -> Option<pb::ConfigResource> {
 
 fn altered(
     done: Result<Reply, Failure>,
-    asked: Vec<(i8, String)>,
+    requested: Vec<(i8, String)>,
 ) -> Vec<AlterConfigsResourceResponse> {
     match done {
         Ok(Reply::AlterConfigs(reply)) => reply
@@ -190,7 +190,7 @@ fn altered(
             .collect(),
         other => {
             let failure = Failure::of(other);
-            asked
+            requested
                 .into_iter()
                 .map(|(resource_type, resource_name)| AlterConfigsResourceResponse {
                     error_code: failure.code,
@@ -203,23 +203,23 @@ fn altered(
     }
 }
 
-/// Has the changes of those resources carried out that this node did not decide itself; `asked` are
-/// all of them, in the order of the answer.
+/// Submits the changes of those resources that this node did not decide itself; `requested` are
+/// all of them, in the order of the response.
 async fn submit(
     node: &dyn Admin,
     command: Command,
-    asked: Vec<(i8, String)>,
+    requested: Vec<(i8, String)>,
     decided: Vec<Decided>,
 ) -> Vec<AlterConfigsResourceResponse> {
-    let left = asked.iter().zip(&decided).filter(|(_, here)| here.is_none());
+    let left = requested.iter().zip(&decided).filter(|(_, here)| here.is_none());
     let left: Vec<_> = left.map(|(resource, _)| resource.clone()).collect();
-    let mut answers = if left.is_empty() {
+    let mut responses = if left.is_empty() {
         Vec::new().into_iter()
     } else {
         altered(node.submit(command, ALTER_TIMEOUT_MS).await, left).into_iter()
     };
     let one = |((resource_type, resource_name), here): ((i8, String), Decided)| {
-        let Some(here) = here else { return answers.next() };
+        let Some(here) = here else { return responses.next() };
         let (error_code, error_message) = match here {
             Ok(()) => (ErrorCode::None, None),
             Err(failure) => (failure.code, failure.message),
@@ -231,9 +231,9 @@ async fn submit(
             resource_name,
         })
     };
-    let answers: Vec<_> = asked.into_iter().zip(decided).filter_map(one).collect();
-    node.refused_changes(answers.iter().filter(|a| a.error_code != ErrorCode::None).count());
-    answers
+    let responses: Vec<_> = requested.into_iter().zip(decided).filter_map(one).collect();
+    node.refused_changes(responses.iter().filter(|a| a.error_code != ErrorCode::None).count());
+    responses
 }
 
 /// AlterConfigs.
@@ -242,7 +242,7 @@ pub(crate) async fn alter_configs(
     _caller: &Caller,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let asked: Vec<_> =
+    let requested: Vec<_> =
         request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
     let check = |r: &wire::AlterConfigsResource| {
         let changes = r.configs.iter().map(|c| (c.name.as_str(), SET, c.value.as_deref()));
@@ -264,7 +264,7 @@ pub(crate) async fn alter_configs(
         validate_only: request.validate_only,
         from_broker: node.role() == Role::Broker,
     };
-    let responses = submit(node, Command::AlterConfigs(command), asked, decided).await;
+    let responses = submit(node, Command::AlterConfigs(command), requested, decided).await;
     AlterConfigsResponse { throttle_time_ms: 0, responses }
 }
 
@@ -274,10 +274,10 @@ pub async fn incremental_alter_configs(
     _caller: &Caller,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let asked: Vec<_> =
+    let requested: Vec<_> =
         request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
     let mut seen = BTreeSet::new();
-    let repeated: BTreeSet<_> = asked.iter().filter(|a| !seen.insert(*a)).cloned().collect();
+    let repeated: BTreeSet<_> = requested.iter().filter(|a| !seen.insert(*a)).cloned().collect();
     let decide = |r: &wire::IncrementalAlterConfigsResource| {
         let resource = (r.resource_type, r.resource_name.clone());
         if repeated.contains(&resource) {
@@ -308,11 +308,12 @@ pub async fn incremental_alter_configs(
         validate_only: request.validate_only,
         from_broker: node.role() == Role::Broker,
     };
-    let responses = submit(node, Command::IncrementalAlterConfigs(command), asked, decided).await;
+    let responses =
+        submit(node, Command::IncrementalAlterConfigs(command), requested, decided).await;
     IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses }
 }
 
-/// ListConfigResources: version 0 asks for client metrics subscriptions alone.
+/// ListConfigResources: version 0 requests client metrics subscriptions alone.
 pub(crate) fn list_config_resources(
     broker: &Broker,
     caller: &Caller,

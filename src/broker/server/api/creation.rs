@@ -1,6 +1,6 @@
 //! Topics that are made because a client named them, needs their coordinator, or keeps its state in
 //! them. What cannot be made is
-//! said once, and the controller is asked again after a pause that grows: clients ask all the time.
+//! logged once, and the request is retried with a growing backoff: clients retry all the time.
 
 use std::{
     collections::BTreeMap,
@@ -39,8 +39,8 @@ struct Failed {
 #[derive(Debug, Default)]
 pub struct Creations {
     failed: Mutex<BTreeMap<String, Failed>>,
-    /// One request asks the controller at a time; who waited looks at the outcome first.
-    asking: tokio::sync::Mutex<()>,
+    /// One request calls the controller at a time; a waiter checks the outcome first.
+    request_lock: tokio::sync::Mutex<()>,
 }
 
 impl Creations {
@@ -78,8 +78,8 @@ impl Creations {
     }
 }
 
-/// Creates topics with the broker's defaults; internal ones with their own. What fails is told by the
-/// answer that still lacks them.
+/// Creates topics with the broker's defaults; internal ones with their own. Failures show in the
+/// response that still lacks them.
 pub async fn create(broker: &Broker, names: Vec<String>) {
     let topics = names.iter().map(|name| topic(broker, name)).collect();
     create_topics(broker, None, topics).await;
@@ -114,7 +114,7 @@ pub(crate) async fn create_topics(
     if !topics.iter().any(due) {
         return;
     }
-    let _turn = creations.asking.lock().await;
+    let _guard = creations.request_lock.lock().await;
     let topics: Vec<_> = topics.into_iter().filter(due).collect();
     if topics.is_empty() {
         return;
@@ -154,14 +154,14 @@ pub(crate) async fn create_topics(
             let why = failure.unwrap_or_default();
             let factor =
                 failures.get(&name).is_some_and(|f| f.0 == ErrorCode::InvalidReplicationFactor);
-            let cure = if factor { cure(broker, &name, brokers) } else { String::new() };
-            tracing::warn!(topic = name, "Auto topic creation failed: {why}{cure}");
+            let fix = if factor { fix(broker, &name, brokers) } else { String::new() };
+            tracing::warn!(topic = name, "Auto topic creation failed: {why}{fix}");
         }
     }
 }
 
 /// What to do where there are too few brokers for the replicas of the topic.
-fn cure(broker: &Broker, name: &str, brokers: usize) -> String {
+fn fix(broker: &Broker, name: &str, brokers: usize) -> String {
     let key = match name {
         "__consumer_offsets" => "offsets.topic.replication.factor",
         "__transaction_state" => "transaction.state.log.replication.factor",
@@ -245,15 +245,15 @@ mod tests {
     #[test]
     fn a_failure_is_said_once_and_tried_again_ever_later() {
         let (creations, start) = (Creations::default(), Instant::now());
-        let (mut now, mut asked, mut said) = (start, 0, 0);
+        let (mut now, mut requested, mut logged) = (start, 0, 0);
         while now < start + Duration::from_secs(300) {
             if creations.is_due("t", 1, now) {
-                asked += 1;
-                said += usize::from(creations.ended("t", Some("too few brokers"), 1, now));
+                requested += 1;
+                logged += usize::from(creations.ended("t", Some("too few brokers"), 1, now));
             }
             now += Duration::from_millis(1);
         }
-        assert_eq!((said, asked), (1, 18));
+        assert_eq!((logged, requested), (1, 18));
         assert!(creations.is_due("t", 2, now), "a broker came");
         assert!(creations.ended("t", Some("another reason"), 2, now));
         assert!(!creations.ended("t", None, 2, now) && creations.is_due("t", 2, now));

@@ -35,7 +35,7 @@ pub(crate) async fn describe_cluster(
         };
     }
 
-    // If the response names no leader, Java's admin client does not ask again, and its requests time
+    // If the response names no leader, Java's admin client does not retry, and its requests time
     // out. Our tools must not wait: they diagnose a lost quorum within short timeouts.
     if node.role() == Role::Controller && caller.software.name == "apache-kafka-java" {
         let _ = timeout(LEADER_WAIT_MAX, await_leader(node, caller)).await;
@@ -54,7 +54,7 @@ pub(crate) async fn describe_cluster(
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             caller.cluster_operations()
         } else {
-            allowed::NOT_ASKED
+            allowed::NOT_REQUESTED
         },
         ..Default::default()
     }
@@ -72,11 +72,11 @@ fn described_node(node: NodeAddress) -> DescribeClusterBroker {
     DescribeClusterBroker { broker_id: id.0, host, port, rack, is_fenced: fenced }
 }
 
-/// The error if nodes of another kind are asked for than this listener knows.
+/// The error if nodes of another kind are requested than this listener knows.
 pub(super) fn wrong_endpoint(
     role: Role,
     caller: &Caller,
-    asked: i8,
+    requested: i8,
 ) -> Option<(ErrorCode, String)> {
     let name = |kind| match kind {
         1 => Some("BROKER"),
@@ -89,8 +89,8 @@ pub(super) fn wrong_endpoint(
     };
     // Version 0 has no endpoint types, and so none of their errors.
     let coded = |code| if caller.version == 0 { ErrorCode::InvalidRequest } else { code };
-    match name(asked) {
-        Some(_) if asked == ours => None,
+    match name(requested) {
+        Some(_) if requested == ours => None,
         Some(wanted) => Some((
             coded(ErrorCode::MismatchedEndpointType),
             format!(
@@ -101,7 +101,7 @@ pub(super) fn wrong_endpoint(
         )),
         None => Some((
             coded(ErrorCode::UnsupportedEndpointType),
-            format!("Unsupported endpoint type {asked}"),
+            format!("Unsupported endpoint type {requested}"),
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Fetch, for consumers and followers: what they ask for, and what `replica` answers, in Kafka's
+//! Fetch, for consumers and followers: their requests, and the results of `replica`, in Kafka's
 //! words.
 
 use std::{mem::take, sync::Arc, time::Duration};
@@ -7,11 +7,11 @@ use crate::{
     base::{ErrorCode, NodeId, Uuid},
     metadata::acls::{CLUSTER, Operation, ResourceKind},
     replica::{
-        partition::{Isolation, Refusal, Served},
+        partition::{ApiError, Isolation, Served},
         read::{
-            fetch::{Allowed, Fetch, FetchAsk, Reader},
+            fetch::{Allowed, Fetch, FetchParams, Reader},
             read_driver::Seen,
-            session::{PartitionFetch, SessionAsk},
+            session::{PartitionFetch, SessionParams},
         },
     },
     sched::{Class, Flow, Mute, OnClose},
@@ -45,20 +45,20 @@ pub(crate) fn fetch(
         let named = t.partitions.into_iter().map(named).collect();
         forgotten.extend(partitions(t.topic, t.topic_id, named));
     }
-    let ask = ask(broker, &caller, request);
-    if matches!(ask.reader, Reader::Follower { .. }) {
+    let params = fetch_params(broker, &caller, request);
+    if matches!(params.reader, Reader::Follower { .. }) {
         caller.allowance = None;
-        if let Some(flow) = Flow::current().filter(|_| ask.allowed.is_none()) {
+        if let Some(flow) = Flow::current().filter(|_| params.allowed.is_none()) {
             flow.set_class(Class::Replication);
         }
     }
     if caller.allowance.as_ref().is_some_and(|allowance| allowance.withholds_records()) {
-        return caller.ready(&match Fetch::skip(&broker.replicas, &ask, wanted, forgotten) {
+        return caller.ready(&match Fetch::skip(&broker.replicas, &params, wanted, forgotten) {
             Ok(session_id) => FetchResponse { session_id, ..Default::default() },
             Err(error_code) => FetchResponse { error_code, ..Default::default() },
         });
     }
-    let mut fetch = match Fetch::open(&broker.replicas, ask, wanted, forgotten) {
+    let mut fetch = match Fetch::open(&broker.replicas, params, wanted, forgotten) {
         Ok(fetch) => fetch,
         Err(error_code) => {
             return caller.ready(&FetchResponse { error_code, ..Default::default() });
@@ -83,8 +83,8 @@ pub(crate) fn fetch(
     }))
 }
 
-/// Who asks, and for how much.
-fn ask(broker: &Broker, caller: &Caller, request: FetchRequest) -> FetchAsk {
+/// The requester and its limits.
+fn fetch_params(broker: &Broker, caller: &Caller, request: FetchRequest) -> FetchParams {
     let size = |n: i32| usize::try_from(n).unwrap_or(0);
     let settings = &broker.settings.replica;
     let by_rack = settings.selects_by_rack();
@@ -105,14 +105,14 @@ fn ask(broker: &Broker, caller: &Caller, request: FetchRequest) -> FetchAsk {
         let rack = Some(request.rack_id).filter(|r| anywhere && by_rack && !r.is_empty());
         Reader::Consumer { anywhere, rack }
     };
-    FetchAsk {
+    FetchParams {
         reader,
         isolation: match request.isolation_level {
             _ if is_follower => Isolation::LogEnd,
             1 => Isolation::ReadCommitted,
             _ => Isolation::ReadUncommitted,
         },
-        session: SessionAsk {
+        session: SessionParams {
             id: request.session_id,
             epoch: request.session_epoch,
             by_id: caller.version >= 13,
@@ -197,15 +197,15 @@ fn respond(broker: &Broker, caller: &Caller, fetch: Fetch) -> FetchResponse {
 
 fn partition_data(
     partition_index: i32,
-    result: Result<Served, Refusal>,
+    result: Result<Served, ApiError>,
     version: i16,
 ) -> PartitionData {
     let Served { found, diverging, nearer } = match result {
         Ok(read) => read,
-        Err(refusal) => {
+        Err(error) => {
             return PartitionData {
                 partition_index,
-                error_code: match refusal.code {
+                error_code: match error.code {
                     // Older clients do not know the code, and would not look for another leader.
                     ErrorCode::KafkaStorageError if version <= 5 => ErrorCode::NotLeaderOrFollower,
                     code => code,
@@ -237,7 +237,7 @@ fn partition_data(
     }
 }
 
-/// From version 12 a client that asked the wrong broker is told the right one (KIP-951).
+/// From version 12 a client that called the wrong broker is redirected (KIP-951).
 fn point_to_leaders(broker: &Broker, caller: &Caller, response: &mut FetchResponse) {
     let partitions = response.responses.iter().flat_map(|t| &t.partitions);
     if caller.version < 12 || !partitions.into_iter().any(|p| Leaders::sends_away(p.error_code)) {
@@ -259,11 +259,11 @@ mod tests {
 
     #[test]
     fn clients_that_do_not_know_a_failed_disk_look_for_another_leader() {
-        let told = |version| {
+        let describe = |version| {
             let failed = Err(ErrorCode::KafkaStorageError.into());
             partition_data(0, failed, version).error_code
         };
-        assert_eq!([4, 5].map(told), [ErrorCode::NotLeaderOrFollower; 2]);
-        assert_eq!(told(6), ErrorCode::KafkaStorageError);
+        assert_eq!([4, 5].map(describe), [ErrorCode::NotLeaderOrFollower; 2]);
+        assert_eq!(describe(6), ErrorCode::KafkaStorageError);
     }
 }

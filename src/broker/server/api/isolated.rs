@@ -1,8 +1,8 @@
 //! How a broker that is cut off from the cluster sends its clients away (`replica/isolation`).
 //!
-//! Naming no leader is not enough. librdkafka asks for metadata only on connections that it has, and
-//! opens another only when it has none. So a client that was sent away and asks this broker again is
-//! disconnected. Its first request is answered, as a new client must learn of the other brokers.
+//! Naming no leader is not enough. librdkafka requests metadata only on connections it has, and
+//! opens another only when it has none. So a redirected client that calls this broker again is
+//! disconnected. Its first request is served, as a new client must learn of the other brokers.
 
 use crate::{
     base::ErrorCode,

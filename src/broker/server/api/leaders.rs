@@ -1,4 +1,4 @@
-//! Where clients are sent that asked the wrong broker (KIP-951; `KafkaApis.getCurrentLeader`).
+//! Redirects clients that called the wrong broker (KIP-951; `KafkaApis.getCurrentLeader`).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -33,12 +33,12 @@ impl<'a> Leaders<'a> {
         Self { broker, image, listener, named, endpoints, is_behind: false }
     }
 
-    /// Whether `code` tells a client to turn to another leader.
+    /// Whether `code` redirects a client to another leader.
     pub(super) const fn sends_away(code: ErrorCode) -> bool {
         matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
     }
 
-    /// The leader of a partition whose topic was named by id or by name, for a client that is told
+    /// The leader of a partition whose topic was named by id or by name, for a client that gets
     /// `code`: -1 where nobody leads, or it is not known who.
     pub(super) fn of(
         &mut self,
@@ -53,9 +53,9 @@ impl<'a> Leaders<'a> {
         };
         let known = topics.partition(id, partition).map(|p| (p.leader, p.leader_epoch));
         // A replica hears of a new leader before the image is shown.
-        let told = self.broker.replicas.by_id(id, partition).and_then(|slot| slot.leader());
-        let told = told.map(|(leader, epoch)| (Some(leader), epoch));
-        let Some((leader, leader_epoch)) = told.or(known) else {
+        let reported = self.broker.replicas.by_id(id, partition).and_then(|slot| slot.leader());
+        let reported = reported.map(|(leader, epoch)| (Some(leader), epoch));
+        let Some((leader, leader_epoch)) = reported.or(known) else {
             return LeaderIdAndEpoch::default();
         };
         let successor = succession::successor(&self.broker.replicas, (id, partition), leader_epoch);
@@ -66,7 +66,7 @@ impl<'a> Leaders<'a> {
             *leader == self.broker.node_id && code == ErrorCode::NotLeaderOrFollower
         };
         if leader.as_ref().is_some_and(is_wrong) {
-            self.is_behind |= told.is_none();
+            self.is_behind |= reported.is_none();
             return LeaderIdAndEpoch::default();
         }
         if let Some(leader) = leader

@@ -24,7 +24,7 @@ const LEVELS: [(&str, LevelFilter); 6] = [
     ("WARN", LevelFilter::WARN),
 ];
 
-/// Kafka's loggers, and the rooms and files whose lines they stand for; the first tells the level.
+/// Kafka's loggers and the modules and files whose lines they stand for; the first gives the level.
 /// Where a logger lies in a package that is listed too, it names less than that.
 const LOGGERS: &[(&str, &[&str])] = &[
     (ROOT, &["vltava"]),
@@ -45,7 +45,7 @@ const LOGGERS: &[(&str, &[&str])] = &[
     ("kafka.coordinator.transaction.TransactionStateManager", &TRANSACTIONS),
     ("kafka.log", &["vltava::log"]),
     ("kafka.log.LogCleaner", &CLEANER),
-    ("kafka.log.LogManager", &["vltava::log", "vltava::replica::upkeep_driver"]),
+    ("kafka.log.LogManager", &["vltava::log", "vltava::replica::maintenance_driver"]),
     ("kafka.log.UnifiedLog", &["vltava::log"]),
     ("kafka.network", &["vltava::net"]),
     ("kafka.network.Processor", &["vltava::net::conn"]),

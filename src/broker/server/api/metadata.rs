@@ -1,4 +1,4 @@
-//! Metadata and DescribeTopicPartitions: answered from the published image.
+//! Metadata and DescribeTopicPartitions: served from the published image.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// The first version that may ask by id, though the field is older.
+/// The first version that may query by id, though the field is older.
 const TOPIC_IDS_FROM: i16 = 12;
 
 /// Whether a topic may have this name (`Topic.java`).
@@ -37,7 +37,7 @@ pub(crate) fn valid_topic_name(name: &str) -> bool {
         && name.chars().all(legal)
 }
 
-/// Metadata. Topics that are named and missing are created first where that is allowed. An answer
+/// Metadata. Topics that are named and missing are created first where that is allowed. A response
 /// that would name a leader whose connection broke just now waits for the controller's decision.
 pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRequest) -> Outcome {
     if isolated::must_disconnect(broker, &caller) {
@@ -53,7 +53,7 @@ pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRe
         return respond(broker, caller, request);
     }
     let broker = Arc::clone(broker);
-    Outcome::InTurn(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         decided(&broker, &caller, &request).await;
         let missing = to_create(&broker, &caller, &request);
         if !missing.is_empty() {
@@ -67,10 +67,12 @@ pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRe
 fn respond(broker: &Arc<Broker>, caller: Caller, request: MetadataRequest) -> Outcome {
     let bytes = expected_bytes(&broker.image(), &caller, &request);
     if bytes <= SMALL_BYTES {
-        return caller.ready(&answer(broker, &caller, &request));
+        return caller.ready(&build_response(broker, &caller, &request));
     }
     let broker = Arc::clone(broker);
-    offload::respond(&METADATA, bytes, caller, move |caller| answer(&broker, caller, &request))
+    offload::respond(&METADATA, bytes, caller, move |caller| {
+        build_response(&broker, caller, &request)
+    })
 }
 
 fn expected_bytes(image: &Image, caller: &Caller, request: &MetadataRequest) -> usize {
@@ -97,7 +99,7 @@ fn names_by_id(request: &MetadataRequest) -> bool {
     request.topics.iter().flatten().any(|t| t.name.is_none() || !t.topic_id.is_zero())
 }
 
-/// The answer to a request that its version does not allow.
+/// The response to a request that its version does not allow.
 fn refused(request: MetadataRequest) -> MetadataResponse {
     let topics = request.topics.into_iter().flatten().map(|t| MetadataResponseTopic {
         error_code: ErrorCode::InvalidRequest,
@@ -108,15 +110,15 @@ fn refused(request: MetadataRequest) -> MetadataResponse {
     MetadataResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// Until when the answer should wait for the controller to decide about a leader that it would name.
+/// Until when the response waits for the controller to decide about a leader that it would name.
 fn in_doubt(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Option<Instant> {
     let image = broker.image();
-    let topics = asked_for(caller, request, &image).filter_map(Result::ok);
+    let topics = requested_topics(caller, request, &image).filter_map(Result::ok);
     let leaders = topics.flat_map(Topic::iter).filter_map(|(_, partition)| partition.leader);
     broker.lost_leaders.in_doubt(leaders)
 }
 
-/// Waits until no leader of the answer is in doubt.
+/// Waits until no leader in the response is suspect.
 async fn decided(broker: &Broker, caller: &Caller, request: &MetadataRequest) {
     let (mut published, mut lost) = (broker.published.subscribe(), broker.lost_leaders.watch());
     while let Some(until) = in_doubt(broker, caller, request) {
@@ -141,13 +143,13 @@ fn to_create(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Vec
     let named = request.topics.iter().flatten().filter(|t| t.topic_id.is_zero());
     let names: BTreeSet<&String> = named.filter_map(|t| t.name.as_ref()).collect();
     let missing = names.into_iter().filter(|n| image.topics().id_of(n).is_none());
-    let missing = missing.filter(|n| valid_topic_name(n) && caller.sees_topic(n));
+    let missing = missing.filter(|n| valid_topic_name(n) && caller.can_see_topic(n));
     missing.filter(|n| caller.may_create(n)).cloned().collect()
 }
 
-fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> MetadataResponse {
+fn build_response(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> MetadataResponse {
     let image = broker.image();
-    let topics = asked_for(caller, request, &image).map(|asked| match asked {
+    let topics = requested_topics(caller, request, &image).map(|requested| match requested {
         Ok(topic) => topic_metadata(caller, request, &image, topic),
         Err(Missing { name, id, is_hidden })
             if is_hidden
@@ -163,7 +165,7 @@ fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Metada
         Err(Missing { name, id, .. }) => MetadataResponseTopic {
             topic_authorized_operations: match name {
                 Some(name) => topic_operations(caller, request, name),
-                None => allowed::NOT_ASKED,
+                None => allowed::NOT_REQUESTED,
             },
             ..unknown(name.cloned(), id)
         },
@@ -177,7 +179,7 @@ fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Metada
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             caller.cluster_operations()
         } else {
-            allowed::NOT_ASKED
+            allowed::NOT_REQUESTED
         },
         error_code: ErrorCode::None,
     };
@@ -187,9 +189,9 @@ fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Metada
 }
 
 /// The brokers that clients of `listener` can reach. The last one is fenced while it shuts down, and names
-/// itself still: librdkafka from 2.10 on forgets brokers that it is not told of, and would never come back.
+/// itself still: librdkafka from 2.10 on forgets unlisted brokers, and would never come back.
 fn brokers(image: &Image, own: NodeId, listener: &str) -> Vec<MetadataResponseBroker> {
-    let told = |b: &Arc<BrokerRegistration>| {
+    let describe = |b: &Arc<BrokerRegistration>| {
         let at = b.endpoint(listener)?;
         Some(MetadataResponseBroker {
             node_id: b.id.0,
@@ -198,14 +200,14 @@ fn brokers(image: &Image, own: NodeId, listener: &str) -> Vec<MetadataResponseBr
             rack: b.rack.as_deref().map(str::to_owned),
         })
     };
-    let mut known: Vec<_> = image.brokers().alive().filter_map(told).collect();
+    let mut known: Vec<_> = image.brokers().alive().filter_map(describe).collect();
     if known.is_empty() {
-        known.extend(image.brokers().get(own).and_then(told));
+        known.extend(image.brokers().get(own).and_then(describe));
     }
     known
 }
 
-/// A topic that is asked for and not shown, by the name or id that the request gives.
+/// A topic that is requested and not shown, by the name or id that the request gives.
 struct Missing<'a> {
     name: Option<&'a String>,
     id: Uuid,
@@ -214,7 +216,7 @@ struct Missing<'a> {
 }
 
 /// The topics that a request is about, as far as they may be seen.
-fn asked_for<'a>(
+fn requested_topics<'a>(
     caller: &'a Caller,
     request: &'a MetadataRequest,
     image: &'a Image,
@@ -224,7 +226,7 @@ fn asked_for<'a>(
         Some(list) => caller.version == 0 && list.is_empty(),
     };
     let every = all.then(|| image.topics().iter()).into_iter().flatten();
-    let every = every.filter(|topic| caller.sees_topic(&topic.name)).map(Ok);
+    let every = every.filter(|topic| caller.can_see_topic(&topic.name)).map(Ok);
     let named = request.topics.iter().flatten().map(|t| {
         // Kafka's own consumers send an empty name with an id.
         let name = t.name.as_ref().filter(|_| t.topic_id.is_zero());
@@ -267,11 +269,11 @@ fn topic_metadata(
     }
 }
 
-/// What they may do to a topic, if they ask for it; it need not be there.
+/// What they may do to a topic, if requested; it need not be there.
 fn topic_operations(caller: &Caller, request: &MetadataRequest, name: &str) -> i32 {
     match request.include_topic_authorized_operations {
         true => caller.topic_operations(name),
-        false => allowed::NOT_ASKED,
+        false => allowed::NOT_REQUESTED,
     }
 }
 
@@ -357,7 +359,7 @@ pub(crate) fn describe_topic_partitions(
     let names: BTreeSet<String> = if request.topics.is_empty() {
         let all = image.topics().names_from(&from).map(|(n, _)| n.to_string());
         // Each fills a place, except perhaps the cursor's; one more is the next cursor.
-        all.filter(|name| caller.sees_topic(name)).take(room + 2).collect()
+        all.filter(|name| caller.can_see_topic(name)).take(room + 2).collect()
     } else {
         request.topics.into_iter().map(|t| t.name).filter(|n| *n >= from).collect()
     };
@@ -405,7 +407,7 @@ pub(crate) fn describe_topic_partitions(
     response
 }
 
-/// Whether a cursor is at no partition of the topics that are asked for; of none if all are.
+/// Whether a cursor is at no partition of the requested topics; of none if all are.
 fn is_astray(cursor: &Cursor, topics: &[TopicRequest]) -> bool {
     let among = topics.is_empty() || topics.iter().any(|t| t.name == cursor.topic_name);
     !among || cursor.partition_index < 0
@@ -505,7 +507,7 @@ mod tests {
         }
     }
 
-    fn told(version: i16, p: i32) -> (ErrorCode, i32, Vec<i32>, Vec<i32>) {
+    fn partition_summary(version: i16, p: i32) -> (ErrorCode, i32, Vec<i32>, Vec<i32>) {
         let image = image();
         let topic = image.topics().by_id(TOPIC).unwrap();
         let (_, r) = topic.iter().find(|(at, _)| *at == p).unwrap();
@@ -516,20 +518,20 @@ mod tests {
     #[test]
     fn a_client_is_told_of_what_it_can_reach_by_its_listener() {
         use ErrorCode::{LeaderNotAvailable, ListenerNotFound, None, ReplicaNotAvailable};
-        assert_eq!(told(13, 0), (LeaderNotAvailable, -1, vec![1, 2], vec![2]));
-        assert_eq!(told(13, 1), (None, 1, vec![1, 2], vec![2]));
-        assert_eq!(told(13, 2), (ListenerNotFound, -1, vec![1, 2], vec![2]));
-        assert_eq!(told(13, 3), (ListenerNotFound, -1, vec![1, 3], vec![3]));
-        assert_eq!(told(13, 4), (LeaderNotAvailable, -1, vec![1, 4], vec![4]));
-        assert_eq!(told(5, 2), (LeaderNotAvailable, -1, vec![1, 2], vec![2]));
-        assert_eq!(told(0, 1), (ReplicaNotAvailable, 1, vec![1], vec![2]));
+        assert_eq!(partition_summary(13, 0), (LeaderNotAvailable, -1, vec![1, 2], vec![2]));
+        assert_eq!(partition_summary(13, 1), (None, 1, vec![1, 2], vec![2]));
+        assert_eq!(partition_summary(13, 2), (ListenerNotFound, -1, vec![1, 2], vec![2]));
+        assert_eq!(partition_summary(13, 3), (ListenerNotFound, -1, vec![1, 3], vec![3]));
+        assert_eq!(partition_summary(13, 4), (LeaderNotAvailable, -1, vec![1, 4], vec![4]));
+        assert_eq!(partition_summary(5, 2), (LeaderNotAvailable, -1, vec![1, 2], vec![2]));
+        assert_eq!(partition_summary(0, 1), (ReplicaNotAvailable, 1, vec![1], vec![2]));
     }
 
     #[test]
     fn a_client_is_never_left_without_any_broker() {
         let named = |own, listener| {
-            let told = brokers(&image(), NodeId(own), listener);
-            told.into_iter().map(|b| b.node_id).collect::<Vec<_>>()
+            let reported = brokers(&image(), NodeId(own), listener);
+            reported.into_iter().map(|b| b.node_id).collect::<Vec<_>>()
         };
         assert_eq!(named(3, "TWO"), [1, 2]);
         let mut loader = Loader::default();
@@ -540,14 +542,14 @@ mod tests {
         ];
         let all_fenced = loader.load_batch(Position { offset: 0, epoch: 1 }, &records);
         let all_fenced = all_fenced.unwrap().unwrap().image;
-        let told = brokers(&all_fenced, NodeId(2), "ONE");
-        assert_eq!(told.iter().map(|b| b.node_id).collect::<Vec<_>>(), [2]);
+        let reported = brokers(&all_fenced, NodeId(2), "ONE");
+        assert_eq!(reported.iter().map(|b| b.node_id).collect::<Vec<_>>(), [2]);
     }
 
     #[test]
     fn each_kind_of_listener_describes_its_own_kind_of_node() {
-        let wrong = |role, version, asked| {
-            wrong_endpoint(role, &caller(version), asked).map(|(code, _)| code)
+        let wrong = |role, version, requested| {
+            wrong_endpoint(role, &caller(version), requested).map(|(code, _)| code)
         };
         assert_eq!(wrong(Role::Broker, 2, 1), None);
         assert_eq!(wrong(Role::Controller, 2, 2), None);

@@ -92,7 +92,7 @@ impl Row {
     }
 }
 
-/// A handler that answers at once; on brokers unless another kind of [`Run`] is named.
+/// A handler that responds at once; on brokers unless another kind of [`Run`] is named.
 macro_rules! at_once {
     ($handler:path) => {
         at_once!(Broker, $handler)
@@ -132,7 +132,7 @@ macro_rules! in_time {
         Run::$run(|node, caller, r| {
             let mut request = Message::decode(r, caller.version)?;
             let verdict = guard::guard(&mut request, &caller);
-            if let Verdict::Refused(response) = verdict {
+            if let Verdict::Rejected(response) = verdict {
                 return Ok(caller.ready(&response));
             }
             let node = Arc::clone(node);
@@ -150,7 +150,7 @@ macro_rules! by_itself {
     ($handler:path) => {
         Run::Broker(|broker, caller, r| {
             let request = Message::decode(r, caller.version)?;
-            if let Some(response) = guard::refusal(&request, &caller) {
+            if let Some(response) = guard::rejection(&request, &caller) {
                 return Ok(caller.ready(&response));
             }
             Ok($handler(broker, caller, request))
@@ -294,8 +294,8 @@ pub(crate) mod allowed {
     pub(crate) const CLUSTER: i32 = 0b1_1111_1010_0000;
     /// Read, delete, describe, describe and alter configs.
     pub(crate) const GROUP: i32 = 0b1101_0100_1000;
-    /// It was not asked for.
-    pub(crate) const NOT_ASKED: i32 = i32::MIN;
+    /// It was not requested.
+    pub(crate) const NOT_REQUESTED: i32 = i32::MIN;
 }
 
 #[cfg(test)]

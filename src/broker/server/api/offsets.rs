@@ -15,7 +15,7 @@ use crate::{
     metadata::ConfigResource,
     metadata::acls::{Operation, ResourceKind},
     replica::{
-        partition::{AWAITS_BUCKET, Committed, Isolation, Refusal, TimedOffset},
+        partition::{AWAITS_BUCKET, ApiError, Committed, Isolation, TimedOffset},
         succession::{self, Epochs},
         table::{Slot, TopicRef},
     },
@@ -37,7 +37,7 @@ use crate::{
     },
 };
 
-/// With this replica id, ListOffsets asks about the log of any replica, also a follower.
+/// With this replica id, ListOffsets queries the log of any replica, also a follower.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 /// A request waits no longer for the query of `replica/succession`: the one before, and its own.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,52 +55,52 @@ pub(crate) fn list_offsets(
 ) -> Outcome {
     let checks = check_leadership(broker, &caller, &request);
     if checks.is_empty() {
-        return look_up_in_turn(broker, caller, request);
+        return look_up_deferred(broker, caller, request);
     }
 
     let (broker, mute) = (Arc::clone(broker), Mute::new(OnClose::Cancel));
-    Outcome::InTurn(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         let _mute = mute;
         // Without proof of a successor, this broker is the leader.
         _ = tokio::time::timeout(CHECK_TIMEOUT, join_all(checks)).await;
-        look_up_in_turn(&broker, caller, request)
+        look_up_deferred(&broker, caller, request)
     }))
 }
 
-/// If this broker may have been replaced, asks the other replicas of the partitions whose result
+/// If this broker may have been replaced, queries the other replicas of the partitions whose result
 /// depends on the log end. Takes no partition lock.
 fn check_leadership(
     broker: &Broker,
     caller: &Caller,
     request: &ListOffsetsRequest,
 ) -> Vec<oneshot::Receiver<()>> {
-    // Followers name their leader's epoch, and the debugging id asks for no leader.
+    // Followers name their leader's epoch, and the debugging id requires no leader.
     if request.replica_id != -1 || !succession::is_in_doubt(&broker.replicas) {
         return Vec::new();
     }
 
     let image = broker.image();
-    let mut questions: BTreeMap<NodeId, Epochs> = BTreeMap::new();
-    for asked in &request.topics {
-        let Some(topic) = image.topics().by_name(&asked.name) else { continue };
-        if !caller.may(Operation::Describe, ResourceKind::Topic, &asked.name) {
+    let mut queries: BTreeMap<NodeId, Epochs> = BTreeMap::new();
+    for requested in &request.topics {
+        let Some(topic) = image.topics().by_name(&requested.name) else { continue };
+        if !caller.may(Operation::Describe, ResourceKind::Topic, &requested.name) {
             continue;
         }
-        for p in asked.partitions.iter().filter(|p| matches!(p.timestamp, -3 | -1..)) {
+        for p in requested.partitions.iter().filter(|p| matches!(p.timestamp, -3 | -1..)) {
             let known = topic.partition(p.partition_index);
             let Some(led) = known.filter(|p| p.leader == Some(broker.node_id)) else { continue };
             let key = (topic.id, p.partition_index);
             for peer in led.replicas.iter().filter(|id| **id != broker.node_id) {
-                questions.entry(*peer).or_default().insert(key, led.leader_epoch);
+                queries.entry(*peer).or_default().insert(key, led.leader_epoch);
             }
         }
     }
 
     let check = |(peer, epochs)| succession::check(&broker.replicas, peer, epochs, true);
-    questions.into_iter().map(check).collect()
+    queries.into_iter().map(check).collect()
 }
 
-fn look_up_in_turn(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) -> Outcome {
+fn look_up_deferred(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) -> Outcome {
     let is_congested = |broker: &Broker, request: &ListOffsetsRequest| {
         request.topics.iter().any(|t| {
             let mut slots =
@@ -114,32 +114,32 @@ fn look_up_in_turn(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsReq
 }
 
 fn look_up(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) -> Outcome {
-    let mut asked = request.topics.iter().flat_map(|t| &t.partitions);
+    let mut requested = request.topics.iter().flat_map(|t| &t.partitions);
     let searches =
-        asked.any(|p| matches!(p.timestamp, -3 | 0..) || unread_from(p.timestamp).is_some());
+        requested.any(|p| matches!(p.timestamp, -3 | 0..) || unread_from(p.timestamp).is_some());
     if !searches {
         let response = listed(broker, &caller, &request);
         if !awaits_bucket(&response) {
             return caller.ready(&response);
         }
     }
-    let (broker, asked) = (Arc::clone(broker), Arc::new((caller, request)));
+    let (broker, requested) = (Arc::clone(broker), Arc::new((caller, request)));
     Outcome::Later(Box::pin(async move {
         let began = tokio::time::Instant::now();
         let mut backoff = Backoff::new(BUCKET_PAUSES.0, BUCKET_PAUSES.1);
         loop {
-            let (own, shared) = (Arc::clone(&broker), Arc::clone(&asked));
+            let (own, shared) = (Arc::clone(&broker), Arc::clone(&requested));
             let search = move || listed(&own, &shared.0, &shared.1);
-            // Without an answer, as the process ends, the connection is closed.
+            // Without a response, as the process ends, the connection is closed.
             let Ok(mut response) = SEARCHES.run(search).await else { return Vec::new() };
             let pause = backoff.next_delay();
             if !awaits_bucket(&response)
-                || began.elapsed() + pause >= bucket_timeout(&broker, &asked.1)
+                || began.elapsed() + pause >= bucket_timeout(&broker, &requested.1)
             {
                 let all = response.topics.iter_mut().flat_map(|t| &mut t.partitions);
                 all.filter(|p| p.error_code == AWAITS_BUCKET)
                     .for_each(|p| p.error_code = ErrorCode::RequestTimedOut);
-                return asked.0.chunks(&response);
+                return requested.0.chunks(&response);
             }
             // Without a thread, so that a slow bucket delays no search of a local partition.
             tokio::time::sleep(pause).await;
@@ -157,13 +157,13 @@ fn awaits_bucket(response: &ListOffsetsResponse) -> bool {
 fn bucket_timeout(broker: &Broker, request: &ListOffsetsRequest) -> Duration {
     let layers =
         || crate::server::context::layers(&broker.settings, broker.node_id, &broker.image());
-    let asked = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+    let requested = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
     let configured =
         || layers().get::<i64>("remote.list.offsets.request.timeout.ms").unsigned_abs();
-    Duration::from_millis(asked.unwrap_or_else(configured))
+    Duration::from_millis(requested.unwrap_or_else(configured))
 }
 
-/// Partitions that a request names more than once: it is not clear what it asks of them
+/// Partitions that a request names more than once: their query is ambiguous
 /// (`ListOffsetsRequest.duplicatePartitions`).
 fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, PartitionId)> {
     let all = request.topics.iter();
@@ -175,7 +175,7 @@ fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, PartitionId)> {
 
 fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> ListOffsetsResponse {
     let twice = named_twice(request);
-    let mut told = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let may = |name: &str| caller.may(Operation::Describe, ResourceKind::Topic, name);
     let denied = request.topics.iter().filter(|topic| !may(&topic.name));
     let denied: BTreeSet<String> = denied.map(|topic| topic.name.clone()).collect();
@@ -185,7 +185,7 @@ fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> Lis
             .iter()
             .filter_map(|p| {
                 let found = match twice.get(&(topic.name.as_str(), p.partition_index)) {
-                    Some(key) if !told.insert(key) => return None,
+                    Some(key) if !seen.insert(key) => return None,
                     _ if denied.contains(&topic.name) => {
                         Err(ErrorCode::TopicAuthorizationFailed.into())
                     }
@@ -210,9 +210,9 @@ fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> Lis
     ListOffsetsResponse { throttle_time_ms: 0, topics: topics.collect() }
 }
 
-/// Added to an offset, it makes a timestamp that no Kafka knows. It asks what a group that has read up
-/// there has yet to read: the answer has the timestamp of the next record (-2: there is none), and the
-/// last stable offset. Brokers of this cluster ask each other so for the lag of groups; Kafka's would
+/// Added to an offset, it makes a timestamp no Kafka knows. It queries what a group that has read
+/// up to there has yet to read: the response has the next record's timestamp (-2: none), and the
+/// last stable offset. Brokers of this cluster query each other so for group lag; Kafka's would
 /// say UNSUPPORTED_VERSION.
 pub(crate) const UNREAD_FROM: i64 = i64::MIN;
 
@@ -237,35 +237,35 @@ fn list_one(
     caller: &Caller,
     request: &ListOffsetsRequest,
     topic: &str,
-    asked: &ListOffsetsPartition,
-) -> Result<TimedOffset, Refusal> {
-    let unread = unread_from(asked.timestamp);
-    if unread.is_none() && !timestamp_is_known(asked.timestamp, caller.version) {
+    requested: &ListOffsetsPartition,
+) -> Result<TimedOffset, ApiError> {
+    let unread = unread_from(requested.timestamp);
+    if unread.is_none() && !timestamp_is_known(requested.timestamp, caller.version) {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
-    let slot = find(broker, topic, asked.partition_index)?;
+    let slot = find(broker, topic, requested.partition_index)?;
     let now = broker.clock.now();
     if let Some(offset) = unread {
         return slot.first_unread(offset, now);
     }
-    let (epoch, timestamp) = (asked.current_leader_epoch, asked.timestamp);
+    let (epoch, timestamp) = (requested.current_leader_epoch, requested.timestamp);
     let found = match (request.replica_id, request.isolation_level) {
         (DEBUGGING_REPLICA_ID, _) => slot.local_offset_for(epoch, timestamp, now),
         (0.., _) => slot.offset_for(epoch, timestamp, Isolation::LogEnd, now),
         (_, 1) => slot.offset_for(epoch, timestamp, Isolation::ReadCommitted, now),
         _ => slot.offset_for(epoch, timestamp, Isolation::ReadUncommitted, now),
     };
-    found.map_err(|refusal| match refusal.code {
+    found.map_err(|error| match error.code {
         // Older clients do not know the code that says it.
         ErrorCode::OffsetNotAvailable if caller.version < 5 => ErrorCode::LeaderNotAvailable.into(),
-        _ => refusal,
+        _ => error,
     })
 }
 
 /// The high watermark of a partition that this broker leads.
 ///
 /// # Errors
-/// As ListOffsets answers.
+/// Those of ListOffsets.
 pub(crate) fn latest(
     broker: &Broker,
     topic: &str,
@@ -273,7 +273,7 @@ pub(crate) fn latest(
 ) -> Result<Offset, ErrorCode> {
     let slot = find(broker, topic, partition)?;
     let found = slot.offset_for(-1, -1, Isolation::ReadUncommitted, broker.clock.now());
-    found.map(|found| found.offset).map_err(|refusal| refusal.code)
+    found.map(|found| found.offset).map_err(|error| error.code)
 }
 
 /// OffsetForLeaderEpoch.
@@ -293,7 +293,7 @@ pub(crate) fn offset_for_leader_epoch(
                 let done = look(&topic.topic, p.partition, p.current_leader_epoch, p.leader_epoch);
                 let (error_code, (leader_epoch, end_offset)) = match done {
                     Ok(end) => (ErrorCode::None, end),
-                    Err(refusal) => (refusal.code, (-1, -1)),
+                    Err(error) => (error.code, (-1, -1)),
                 };
                 EpochEndOffset { error_code, partition: p.partition, leader_epoch, end_offset }
             })
@@ -311,7 +311,7 @@ struct Deletion {
     done: oneshot::Receiver<Committed>,
 }
 
-/// DeleteRecords: answered once the records are gone on every live replica, which learns of it by
+/// DeleteRecords: responds once the records are gone on every live replica, which learns of it by
 /// its next fetch.
 pub(crate) fn delete_records(
     broker: &Arc<Broker>,
@@ -339,7 +339,7 @@ pub(crate) fn delete_records(
                     waits.push(Deletion { place, slot, done });
                     (ErrorCode::RequestTimedOut, low)
                 }
-                Err(refusal) => (refusal.code, -1),
+                Err(error) => (error.code, -1),
             };
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: p.partition_index,
@@ -378,7 +378,7 @@ fn delete_one(
     topic: &str,
     partition: PartitionId,
     before: Offset,
-) -> Result<Deleted, Refusal> {
+) -> Result<Deleted, ApiError> {
     let slot = find(broker, topic, partition);
     if super::is_internal(topic) && !matches!(slot, Err(ErrorCode::UnknownTopicOrPartition)) {
         return Err(ErrorCode::InvalidTopicException.into());
@@ -422,7 +422,7 @@ pub(crate) fn describe_producers(
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let now = broker.clock.now();
-    let told = |producer_id, p: &ProducerEntry| ProducerState {
+    let describe = |producer_id, p: &ProducerEntry| ProducerState {
         producer_id,
         producer_epoch: i32::from(p.epoch),
         last_sequence: p.last_sequence(),
@@ -445,17 +445,18 @@ pub(crate) fn describe_producers(
                     true => find(broker, &topic.name, partition_index),
                     false => Err(ErrorCode::InvalidTopicException),
                 };
-                let done = found.map_err(Refusal::from).and_then(|slot| slot.producers(now, told));
+                let done =
+                    found.map_err(ApiError::from).and_then(|slot| slot.producers(now, describe));
                 match done {
                     Ok(active_producers) => DescribeProducersPartitionResult {
                         partition_index,
                         active_producers,
                         ..Default::default()
                     },
-                    Err(refusal) => DescribeProducersPartitionResult {
+                    Err(error) => DescribeProducersPartitionResult {
                         partition_index,
-                        error_code: refusal.code,
-                        error_message: refusal.message,
+                        error_code: error.code,
+                        error_message: error.message,
                         ..Default::default()
                     },
                 }

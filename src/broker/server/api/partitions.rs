@@ -34,8 +34,8 @@ pub(crate) async fn elect_leaders(
         Ok(Reply::ElectLeaders(reply)) => (ErrorCode::None, reply.topics),
         other => {
             let failure = Failure::of(other);
-            let asked = topics.iter().map(|t| (&t.topic, t.partitions.as_slice()));
-            (failure.code, failed(&failure, asked))
+            let requested = topics.iter().map(|t| (&t.topic, t.partitions.as_slice()));
+            (failure.code, failed(&failure, requested))
         }
     };
     let result = |p: pb::PartitionResult| PartitionResult {
@@ -54,17 +54,17 @@ pub(crate) async fn elect_leaders(
     }
 }
 
-/// The same failure for every partition that was asked for.
+/// The same failure for every requested partition.
 fn failed<'a>(
     failure: &Failure,
-    asked: impl Iterator<Item = (&'a String, &'a [i32])>,
+    requested: impl Iterator<Item = (&'a String, &'a [i32])>,
 ) -> Vec<pb::TopicPartitionResults> {
     let result = |partition: &i32| pb::PartitionResult {
         partition: *partition,
         error: failure.code.code().into(),
         error_message: failure.message.clone(),
     };
-    asked
+    requested
         .map(|(topic, partitions)| pb::TopicPartitionResults {
             topic: topic.clone(),
             partitions: partitions.iter().map(result).collect(),
@@ -103,12 +103,12 @@ pub(crate) async fn alter_partition_reassignments(
         Ok(Reply::AlterPartitionReassignments(reply)) => reply.topics,
         other => {
             let failure = Failure::of(other);
-            let asked = request.topics.iter().map(|t| {
+            let requested = request.topics.iter().map(|t| {
                 let partitions: Vec<i32> = t.partitions.iter().map(|p| p.partition_index).collect();
                 (&t.name, partitions)
             });
-            let asked: Vec<_> = asked.collect();
-            let results = failed(&failure, asked.iter().map(|(t, p)| (*t, p.as_slice())));
+            let requested: Vec<_> = requested.collect();
+            let results = failed(&failure, requested.iter().map(|(t, p)| (*t, p.as_slice())));
             (response.error_code, response.error_message) = (failure.code, failure.message);
             results
         }

@@ -1,5 +1,5 @@
 //! Produce: stage one appends, in the order of the connection (`produce_append`); stage two waits for
-//! what `acks` asks for.
+//! what `acks` requires.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::{
     metadata::acls::{Operation, ResourceKind},
     record::batch::claims_transaction,
     replica::{
-        partition::{Committed, Receipt, Refusal},
+        partition::{ApiError, Committed, Receipt},
         table::{Acks, Slot, TopicRef},
     },
     sched::{Mute, OnClose},
@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// A replica that is given up tells who waits before the image with its new leader is shown, by so much
+/// A resigning replica notifies waiters before the image with its new leader is published, by this
 /// at most.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 
@@ -35,7 +35,7 @@ const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 /// the request, and whether it may be appended.
 pub(super) type Admitted = BTreeMap<(usize, usize), Admission>;
 
-/// An answer that waits for its partition: topic and partition in the response, and the signal.
+/// A result that waits for its partition: topic and partition in the response, and the signal.
 pub(super) type Wait = (usize, usize, Arc<Slot>, oneshot::Receiver<Committed>);
 
 /// How a request names a topic.
@@ -99,7 +99,7 @@ pub(super) fn append(
 
     let mute = Mute::new(if acks == Acks::None { OnClose::Finish } else { OnClose::Cancel });
     let broker = Arc::clone(broker);
-    Outcome::InTurn(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         let _mute = mute;
         match appends.finish(&broker, &caller, pause).await {
             Ok(()) => respond(&broker, caller, acks, appends, limit),
@@ -123,7 +123,7 @@ fn respond(
             .iter()
             .flat_map(|t| &t.partition_responses)
             .any(|p| p.error_code != ErrorCode::None);
-        // Nobody reads an answer; a closed connection is the only way to tell.
+        // Nobody reads a response; a closed connection is the only way to report it.
         return if failed { Outcome::Close } else { Outcome::Silent };
     }
     if waits.is_empty() {
@@ -144,7 +144,10 @@ fn respond(
     }))
 }
 
-pub(super) fn answer(index: i32, done: Result<Receipt, Refusal>) -> PartitionProduceResponse {
+pub(super) fn partition_response(
+    index: i32,
+    done: Result<Receipt, ApiError>,
+) -> PartitionProduceResponse {
     match done {
         Ok(receipt) => PartitionProduceResponse {
             index,
@@ -153,11 +156,11 @@ pub(super) fn answer(index: i32, done: Result<Receipt, Refusal>) -> PartitionPro
             log_start_offset: receipt.log_start_offset,
             ..Default::default()
         },
-        Err(refusal) => PartitionProduceResponse {
+        Err(error) => PartitionProduceResponse {
             index,
-            error_code: refusal.code,
+            error_code: error.code,
             base_offset: -1,
-            record_errors: refusal
+            record_errors: error
                 .issues
                 .into_iter()
                 .map(|i| BatchIndexAndErrorMessage {
@@ -165,13 +168,13 @@ pub(super) fn answer(index: i32, done: Result<Receipt, Refusal>) -> PartitionPro
                     batch_index_error_message: Some(i.message),
                 })
                 .collect(),
-            error_message: refusal.message,
+            error_message: error.message,
             ..Default::default()
         },
     }
 }
 
-/// The same error for every partition. Who wants no answer is told by a closed connection.
+/// The same error for every partition. With acks=0 the connection is closed instead.
 pub(super) fn refuse_all(caller: &Caller, request: &ProduceRequest, code: ErrorCode) -> Outcome {
     if Acks::from_wire(request.acks) == Some(Acks::None) {
         return Outcome::Close;
@@ -182,14 +185,14 @@ pub(super) fn refuse_all(caller: &Caller, request: &ProduceRequest, code: ErrorC
         partition_responses: t
             .partition_data
             .iter()
-            .map(|p| answer(p.index, Err(code.into())))
+            .map(|p| partition_response(p.index, Err(code.into())))
             .collect(),
     });
     caller.ready(&ProduceResponse { responses: responses.collect(), ..Default::default() })
 }
 
-/// From version 10 a client that asked the wrong broker is told the right one (KIP-951). Tells whether
-/// that is about to be known.
+/// From version 10 a client that called the wrong broker is redirected (KIP-951). Returns whether
+/// the leader is about to be known.
 fn point_to_leaders(broker: &Broker, caller: &Caller, response: &mut ProduceResponse) -> bool {
     super::isolated::note_rejections(broker, caller, response);
     let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
@@ -213,7 +216,7 @@ async fn await_all(response: &mut ProduceResponse, waits: Vec<Wait>, limit: Dura
         let Err(code) = slot.wait(wait, Some(deadline)).await else { continue };
         let place = response.responses.get_mut(topic);
         if let Some(p) = place.and_then(|t| t.partition_responses.get_mut(partition)) {
-            *p = answer(p.index, Err(code.into()));
+            *p = partition_response(p.index, Err(code.into()));
         }
     }
 }

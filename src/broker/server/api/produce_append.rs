@@ -8,20 +8,20 @@ use tokio::time::Instant;
 
 use super::{
     is_internal,
-    produce::{Admitted, Wait, answer, may_write, named},
+    produce::{Admitted, Wait, may_write, named, partition_response},
 };
 use crate::{
     base::{ErrorCode, Now, blocking, wake},
     metadata::backup::Backups,
     record::BatchHeader,
     replica::{
-        partition::{Receipt, Refusal, lead::Producer},
+        partition::{ApiError, Receipt, lead::Producer},
         produce::{Produced, Validation, Verdict},
         table::{Acks, Slot},
     },
     sched::{
         pool::{BATCHES, PoolError},
-        turn,
+        time_slice,
     },
     server::context::{Broker, Caller},
     wire::api::produce::{
@@ -35,9 +35,9 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// What the next batch waits for.
 pub(super) enum Pause {
-    Turn,
-    /// A turn for so many bytes.
-    LongTurn(usize),
+    SliceEnded,
+    /// A time slice for so many bytes.
+    LongSlice(usize),
     Congestion(Arc<Slot>),
     Validation(Box<Validation>),
 }
@@ -52,7 +52,7 @@ pub(super) struct Appends {
     partitions: Vec<PartitionProduceResponse>,
     /// Of the next batch.
     verdict: Option<Verdict>,
-    /// Whether the next batch has had its long turn. It gets one, however often it pauses.
+    /// Whether the next batch has had its long time slice. It gets one, however often it pauses.
     is_announced: bool,
     waits: Vec<Wait>,
 }
@@ -110,12 +110,12 @@ impl Appends {
     ) -> Result<(), PoolError> {
         loop {
             match pause {
-                Pause::Turn => turn::renew().await,
-                Pause::LongTurn(bytes) => {
-                    turn::announce(bytes).await;
+                Pause::SliceEnded => time_slice::renew().await,
+                Pause::LongSlice(bytes) => {
+                    time_slice::announce(bytes).await;
                     self.is_announced = true;
                 }
-                Pause::Congestion(slot) => turn::wait_while(|| slot.is_congested()).await,
+                Pause::Congestion(slot) => time_slice::wait_while(|| slot.is_congested()).await,
                 Pause::Validation(validation) => {
                     let timed = move || {
                         let began = Instant::now();
@@ -151,13 +151,13 @@ impl Appends {
         let empty = Bytes::new();
 
         for data in rest {
-            if run.has_advanced && turn::is_over() {
-                return Err(Pause::Turn);
+            if run.has_advanced && time_slice::is_over() {
+                return Err(Pause::SliceEnded);
             }
 
             let records = data.records.bytes().unwrap_or(&empty);
             if self.must_announce(records) {
-                return Err(Pause::LongTurn(records.len()));
+                return Err(Pause::LongSlice(records.len()));
             }
 
             let done = caller.pipeline.in_order((named, data.index), records, || {
@@ -167,10 +167,10 @@ impl Appends {
             });
             let done = match done {
                 Ok(appended) => Ok(appended?),
-                Err(refusal) => Err(refusal),
+                Err(error) => Err(error),
             };
 
-            self.partitions.push(answer(data.index, done));
+            self.partitions.push(partition_response(data.index, done));
             self.verdict = None;
             self.is_announced = false;
             run.has_advanced = true;
@@ -184,11 +184,11 @@ impl Appends {
         Ok(())
     }
 
-    /// A large compressed batch is validated on the pool first, and is appended in a later turn.
+    /// A large compressed batch is validated on the pool first, and appended in a later time slice.
     fn must_announce(&self, records: &Bytes) -> bool {
         let is_plain = || BatchHeader::read(records).is_ok_and(|header| header.codec() == 0);
         !self.is_announced
-            && turn::must_announce(records.len())
+            && time_slice::must_announce(records.len())
             && (self.verdict.is_some() || is_plain())
     }
 
@@ -197,7 +197,7 @@ impl Appends {
         slot: Arc<Slot>,
         records: &Bytes,
         run: &mut Run<'_>,
-    ) -> Result<Result<Receipt, Pause>, Refusal> {
+    ) -> Result<Result<Receipt, Pause>, ApiError> {
         run.check_writable(&slot)?;
         let (topic, partition) = (self.responses.len(), self.partitions.len());
         let guard = self.admitted.get(&(topic, partition)).cloned().unwrap_or(Ok(None))?;
@@ -226,7 +226,7 @@ impl Run<'_> {
         *self.now.insert(known.unwrap_or_else(|| self.broker.clock.now()))
     }
 
-    fn check_writable(&self, slot: &Slot) -> Result<(), Refusal> {
+    fn check_writable(&self, slot: &Slot) -> Result<(), ApiError> {
         if is_internal(&slot.topic) && &*self.caller.client_id != ADMIN_CLIENT_ID {
             return Err(ErrorCode::InvalidTopicException.into());
         }
@@ -234,7 +234,7 @@ impl Run<'_> {
         if Backups::of(self.broker.image.load().tiers()).is_loading(slot.topic_id) {
             let why =
                 format!("Topic {} is being restored: see `vltava backup status`.", slot.topic);
-            return Err(Refusal { message: Some(why), ..ErrorCode::LeaderNotAvailable.into() });
+            return Err(ApiError { message: Some(why), ..ErrorCode::LeaderNotAvailable.into() });
         }
         Ok(())
     }

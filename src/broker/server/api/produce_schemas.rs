@@ -11,7 +11,7 @@ use crate::{
     base::{ErrorCode, Principal},
     config::registry::{EXCLUSIVE, PROTECTION, Validation},
     metadata::{ConfigResource, acls::Acls},
-    replica::{partition::Refusal, table::TopicRef},
+    replica::{partition::ApiError, table::TopicRef},
     security::authorizer::Authorizer,
     server::{
         context::{Broker, Caller},
@@ -47,7 +47,7 @@ pub struct Identity {
 }
 
 /// Whether a batch may be appended.
-pub type Verdict = BoxFuture<'static, Result<(), Refusal>>;
+pub type Verdict = BoxFuture<'static, Result<(), ApiError>>;
 
 /// Calls `next` with the batches that are rejected.
 pub(super) fn screen(
@@ -59,16 +59,16 @@ pub(super) fn screen(
     let pending = verdicts(broker, &caller, &request);
     // No producer has this epoch.
     let line = (caller.conn.cast_signed(), i16::MIN);
-    if pending.is_empty() && !broker.turns.is_taken(line) {
+    if pending.is_empty() && !broker.producer_queues.is_taken(line) {
         return next(broker, caller, request, Admitted::new());
     }
-    let (mut turn, broker) = (broker.turns.take(line), Arc::clone(broker));
-    Outcome::InTurn(Box::pin(async move {
+    let (mut queued, broker) = (broker.producer_queues.take(line), Arc::clone(broker));
+    Outcome::Deferred(Box::pin(async move {
         let (places, verdicts): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
         let verdicts = places.into_iter().zip(futures::future::join_all(verdicts).await);
         let rejected = verdicts.filter_map(|(place, verdict)| Some((place, Err(verdict.err()?))));
-        turn.reached().await;
-        next(&broker, caller, request, rejected.collect()).holding(turn)
+        queued.reached().await;
+        next(&broker, caller, request, rejected.collect()).holding(queued)
     }))
 }
 
@@ -80,8 +80,8 @@ fn verdicts(
 ) -> Vec<((usize, usize), Verdict)> {
     let (image, mut pending) = (broker.image.load(), Vec::new());
     let reject = |code: ErrorCode, message: Option<&str>| -> Option<Verdict> {
-        let refusal = Refusal { message: message.map(Into::into), ..code.into() };
-        Some(Box::pin(std::future::ready(Err(refusal))))
+        let error = ApiError { message: message.map(Into::into), ..code.into() };
+        Some(Box::pin(std::future::ready(Err(error))))
     };
     for (at, data) in request.topic_data.iter().enumerate() {
         let named = named(data, caller.version);

@@ -1,7 +1,7 @@
 //! Produce within transactions. The first batch of a transaction for a partition waits until the
 //! transaction's coordinator has said that it may come (KIP-890, `ReplicaManager.scala`), and with
 //! it all that its producer sends later: a producer's batches are appended in the order they came.
-//! Where the transaction is open already nobody is asked, and nothing waits.
+//! Where the transaction is open already no request is sent, and nothing waits.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,8 +11,8 @@ use crate::{
     base::ErrorCode,
     metadata::acls,
     record::{BatchHeader, batch::claims_transaction},
-    replica::{partition::Refusal, table::Acks},
-    sched::turn,
+    replica::{partition::ApiError, table::Acks},
+    sched::time_slice,
     server::{
         api::produce::{Admitted, append, may_write, named, refuse_all},
         context::{self, Broker, Caller},
@@ -54,16 +54,16 @@ pub(super) fn produce(
     };
     let operation = Operation::of_produce(caller.version);
     let writer = Writer { transactional_id, producer, operation };
-    if !broker.turns.is_taken(producer) && !is_congested(&batches.wanted) {
+    if !broker.producer_queues.is_taken(producer) && !is_congested(&batches.wanted) {
         let found = writer.begin(broker, &batches.wanted);
         if !found.iter().any(|f| matches!(f, Ok(Some(_)))) {
             let admitted = admitted(&writer, &batches, found, rejected);
             return append(broker, caller, acks, request, admitted);
         }
     }
-    let mut place = broker.turns.take(producer);
+    let mut place = broker.producer_queues.take(producer);
     let broker = Arc::clone(broker);
-    Outcome::InTurn(Box::pin(async move {
+    Outcome::Deferred(Box::pin(async move {
         place.reached().await;
         let found = verify(&broker, &writer, &batches.wanted).await;
         let admitted = admitted(&writer, &batches, found, rejected);
@@ -109,8 +109,8 @@ fn look(
     Ok(producer)
 }
 
-/// Asks the coordinator, of the transactions that are not open. One that is about to end is asked
-/// for again: the client would wait for longer, and send it all again.
+/// Queries the coordinator for the transactions that are not open. One that is about to end is
+/// retried: the client would wait for longer, and send it all again.
 async fn verify(broker: &Broker, writer: &Writer, wanted: &[Wanted]) -> Vec<Admission> {
     let layers = context::layers(&broker.settings, broker.node_id, &broker.image());
     let ms = |key: &str| {
@@ -119,11 +119,11 @@ async fn verify(broker: &Broker, writer: &Writer, wanted: &[Wanted]) -> Vec<Admi
     };
     let until = Instant::now() + ms("add.partitions.to.txn.retry.backoff.max.ms");
     loop {
-        turn::wait_while(|| is_congested(wanted)).await;
+        time_slice::wait_while(|| is_congested(wanted)).await;
         let mut found = writer.begin(broker, wanted);
-        broker.verifier.ask(broker, writer, wanted, &mut found).await;
+        broker.verifier.verify(broker, writer, wanted, &mut found).await;
         let busy = |f: &Admission| {
-            matches!(f, Err(Refusal { code: ErrorCode::ConcurrentTransactions, .. }))
+            matches!(f, Err(ApiError { code: ErrorCode::ConcurrentTransactions, .. }))
         };
         if writer.operation != Operation::Add || !found.iter().any(busy) || Instant::now() >= until
         {
@@ -133,26 +133,27 @@ async fn verify(broker: &Broker, writer: &Writer, wanted: &[Wanted]) -> Vec<Admi
     }
 }
 
-/// What was found out, as producers are told.
+/// The result, as reported to producers.
 fn admitted(
     writer: &Writer,
     batches: &Batches,
     found: Vec<Admission>,
     rejected: Admitted,
 ) -> Admitted {
-    let found = found.into_iter().map(|f| f.map_err(|refusal| told(refusal, writer.operation)));
+    let found =
+        found.into_iter().map(|f| f.map_err(|error| producer_error(error, writer.operation)));
     let mut all: Admitted = batches.places.iter().copied().zip(found).collect();
     all.extend(rejected);
     all
 }
 
-/// Older clients try the right thing again on NOT_ENOUGH_REPLICAS, and ask for no metadata.
-fn told(refusal: Refusal, operation: Operation) -> Refusal {
-    let (code, message) = match refusal.code {
+/// Older clients try the right thing again on NOT_ENOUGH_REPLICAS, and request no metadata.
+fn producer_error(error: ApiError, operation: Operation) -> ApiError {
+    let (code, message) = match error.code {
         ErrorCode::InvalidTxnState => {
-            (refusal.code, "the partition was not added to the transaction".to_owned())
+            (error.code, "the partition was not added to the transaction".to_owned())
         }
-        ErrorCode::ConcurrentTransactions if operation == Operation::Add => return refusal,
+        ErrorCode::ConcurrentTransactions if operation == Operation::Add => return error,
         code @ (ErrorCode::NetworkException
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
@@ -164,7 +165,7 @@ fn told(refusal: Refusal, operation: Operation) -> Refusal {
                 code.name()
             ),
         ),
-        _ => return refusal,
+        _ => return error,
     };
-    Refusal { code, message: Some(message), issues: Vec::new() }
+    ApiError { code, message: Some(message), issues: Vec::new() }
 }

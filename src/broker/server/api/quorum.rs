@@ -17,7 +17,7 @@ use crate::{
 };
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// How long an answer may take to requests that carry no time of their own.
+/// How long a response may take to requests that carry no time of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// DescribeQuorum.
@@ -26,11 +26,11 @@ pub(crate) async fn describe_quorum(
     _caller: &Caller,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
-    if !asks_for_metadata(&request.topics) {
+    if !is_metadata_partition(&request.topics) {
         return of_partitions(&request.topics, ErrorCode::UnknownTopicOrPartition);
     }
-    let asked = node.submit(Command::DescribeQuorum(pb::DescribeQuorum {}), TIMEOUT_MS).await;
-    match asked {
+    let result = node.submit(Command::DescribeQuorum(pb::DescribeQuorum {}), TIMEOUT_MS).await;
+    match result {
         Ok(Reply::DescribeQuorum(quorum)) => described(quorum),
         other => {
             let failure = Failure::of(other);
@@ -47,7 +47,7 @@ pub(crate) async fn describe_quorum(
 }
 
 /// There is but one partition to describe.
-fn asks_for_metadata(topics: &[QuorumTopicRequest]) -> bool {
+fn is_metadata_partition(topics: &[QuorumTopicRequest]) -> bool {
     match topics {
         [t] => {
             t.topic_name == METADATA_TOPIC
@@ -57,7 +57,7 @@ fn asks_for_metadata(topics: &[QuorumTopicRequest]) -> bool {
     }
 }
 
-/// The same error for all that was asked for.
+/// The same error for all that was requested.
 fn of_partitions(topics: &[QuorumTopicRequest], error_code: ErrorCode) -> DescribeQuorumResponse {
     let topics = topics.iter().map(|t| QuorumTopic {
         topic_name: t.topic_name.clone(),
@@ -126,8 +126,8 @@ fn endpoints(listeners: Vec<QuorumListener>) -> Vec<pb::Endpoint> {
     listeners.into_iter().map(endpoint).collect()
 }
 
-/// AddRaftVoter. The answer always waits for the commit, whatever `ack_when_committed` says: a
-/// leader that answers earlier may be deposed before the voter is one.
+/// AddRaftVoter. The response always waits for the commit, whatever `ack_when_committed` says: a
+/// leader that responds earlier may be deposed before the voter is one.
 pub(crate) async fn add_raft_voter(
     node: &dyn Admin,
     _caller: &Caller,
@@ -159,7 +159,7 @@ pub(crate) async fn remove_raft_voter(
     RemoveRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
 }
 
-/// UpdateRaftVoter: the answer names the leader.
+/// UpdateRaftVoter: the response names the leader.
 pub(crate) async fn update_raft_voter(
     node: &dyn Admin,
     caller: &Caller,

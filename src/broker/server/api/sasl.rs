@@ -1,5 +1,5 @@
 //! SaslHandshake and SaslAuthenticate on listeners without authentication: a client that is set up for
-//! SASL is told so at once, and need not try for ever (`KafkaApis.handleSaslHandshakeRequest`).
+//! SASL gets an error at once, and need not try for ever (`KafkaApis.handleSaslHandshakeRequest`).
 
 use bytes::Bytes;
 

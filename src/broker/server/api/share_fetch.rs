@@ -24,8 +24,8 @@ use crate::{
     share::{
         acknowledge::{AckBatch, AckType, Rejection},
         acquire::AcquireMode,
-        fetch_driver::{Got, ShareFetch, ShareFetchAsk},
-        session::{FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, SessionKey, Told},
+        fetch_driver::{AcquiredSlice, ShareFetch, ShareFetchParams},
+        session::{FINAL_EPOCH, INITIAL_EPOCH, PartitionKey, PartitionSummary, SessionKey},
         table_driver::Acked,
     },
     wire::{
@@ -70,14 +70,14 @@ pub(crate) fn share_fetch(
         .iter()
         .flat_map(|t| t.partitions.iter().copied().map(of_topic(t.topic_id)))
         .collect();
-    let mut said = request.topics.iter().flat_map(|t| &t.partitions);
-    let has_acks = said.any(|p| !p.acknowledgement_batches.is_empty());
+    let mut given = request.topics.iter().flat_map(|t| &t.partitions);
+    let has_acks = given.any(|p| !p.acknowledgement_batches.is_empty());
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let begun =
         broker.share.begin_fetch(&session, epoch, has_acks, &named, &forgotten, caller.conn);
     let partitions = match begun {
         Ok(partitions) => partitions,
-        // So that the client does not ask again at once.
+        // So that the client does not retry at once.
         Err(code @ ErrorCode::ShareSessionLimitReached) => {
             return Outcome::Later(Box::pin(async move {
                 tokio::time::sleep(wait).await;
@@ -87,14 +87,14 @@ pub(crate) fn share_fetch(
         Err(code) => return caller.ready(&refused(code)),
     };
     let image = broker.image();
-    let terms = AckTerms { version: caller.version, is_renew: request.is_renew_ack };
+    let opts = AckOptions { version: caller.version, is_renew: request.is_renew_ack };
     let acks = if has_acks {
-        let said = request.topics.iter().flat_map(|t| {
+        let given = request.topics.iter().flat_map(|t| {
             t.partitions
                 .iter()
                 .map(|p| ((t.topic_id, p.partition_index), &p.acknowledgement_batches[..]))
         });
-        acknowledge(broker, &caller, &image, &session, said, terms)
+        acknowledge(broker, &caller, &image, &session, given, opts)
     } else {
         Vec::new()
     };
@@ -102,23 +102,23 @@ pub(crate) fn share_fetch(
     let renews = caller.version >= RENEWS_FROM && request.is_renew_ack;
     let is_withheld = caller.allowance.as_ref().is_some_and(|a| a.withholds_records());
     let known = if renews || is_withheld { Vec::new() } else { known };
-    let ask = ask(broker, &caller, &request, session.clone(), mode, known);
+    let params = fetch_params(broker, &caller, &request, session.clone(), mode, known);
     let wrong = if renews { BTreeMap::new() } else { wrong };
-    let answer = Answer { session, epoch, wrong };
+    let response = Responder { session, epoch, wrong };
 
-    let is_congested = |broker: &Broker, ask: &ShareFetchAsk| {
-        broker.replicas.is_any_congested(ask.partitions.iter().copied())
+    let is_congested = |broker: &Broker, params: &ShareFetchParams| {
+        broker.replicas.is_any_congested(params.partitions.iter().copied())
     };
-    unless_congested(broker, ask, is_congested, move |broker, ask| {
-        let (mut fetch, seen) = broker.share.fetch(ask);
+    unless_congested(broker, params, is_congested, move |broker, params| {
+        let (mut fetch, seen) = broker.share.fetch(params);
         if matches!(seen, Seen::Enough) && acks.is_empty() {
-            return caller.ready(&answer.of_fetch(broker, &caller, fetch, BTreeMap::new()));
+            return caller.ready(&response.of_fetch(broker, &caller, fetch, BTreeMap::new()));
         }
         let broker = Arc::clone(broker);
         Outcome::Later(Box::pin(async move {
             fetch.finish(seen, wait).await;
             let acked = results(acks).await;
-            caller.chunks(&answer.of_fetch(&broker, &caller, fetch, acked))
+            caller.chunks(&response.of_fetch(&broker, &caller, fetch, acked))
         }))
     })
 }
@@ -140,13 +140,13 @@ pub(crate) fn share_acknowledge(
         Ok(session) => session,
         Err(code) => return caller.ready(&refused(code)),
     };
-    let said = request.topics.iter().flat_map(|t| {
+    let given = request.topics.iter().flat_map(|t| {
         t.partitions
             .iter()
             .map(|p| ((t.topic_id, p.partition_index), &p.acknowledgement_batches[..]))
     });
-    let terms = AckTerms { version: caller.version, is_renew: request.is_renew_ack };
-    let acks = acknowledge(broker, &caller, &broker.image(), &session, said, terms);
+    let opts = AckOptions { version: caller.version, is_renew: request.is_renew_ack };
+    let acks = acknowledge(broker, &caller, &broker.image(), &session, given, opts);
     let broker = Arc::clone(broker);
     Outcome::Later(Box::pin(async move {
         let acked = results(acks).await;
@@ -158,7 +158,7 @@ pub(crate) fn share_acknowledge(
     }))
 }
 
-/// Who asks.
+/// The requester.
 ///
 /// # Errors
 /// `UnsupportedVersion` where share groups are not enabled, `InvalidRequest` without a group or with
@@ -191,7 +191,7 @@ fn checked(
     Ok((session, mode.ok_or(ErrorCode::UnknownServerError)?))
 }
 
-/// The partitions that exist, and what is told of the others.
+/// The partitions that exist, and the results for the others.
 fn sort_out(
     caller: &Caller,
     image: &Image,
@@ -220,14 +220,14 @@ fn exists(
     topic.partition(partition).map(|_| ()).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn ask(
+fn fetch_params(
     broker: &Broker,
     caller: &Caller,
     request: &ShareFetchRequest,
     session: SessionKey,
     mode: AcquireMode,
     mut partitions: Vec<PartitionKey>,
-) -> ShareFetchAsk {
+) -> ShareFetchParams {
     // Each request of a session begins with another partition (`PartitionRotateStrategy`).
     if let Ok(epoch @ 1..) = usize::try_from(request.share_session_epoch)
         && !partitions.is_empty()
@@ -241,7 +241,7 @@ fn ask(
     // A larger response would throttle the client for longer than the quota window.
     let burst = caller.allowance.as_ref().and_then(|allowance| allowance.sendable());
     let bytes_max = bytes_max.min(burst.unwrap_or(usize::MAX));
-    ShareFetchAsk {
+    ShareFetchParams {
         session,
         partitions,
         bytes_min: size(request.min_bytes).min(bytes_max),
@@ -254,13 +254,13 @@ fn ask(
 
 /// How acknowledgements are read.
 #[derive(Clone, Copy)]
-struct AckTerms {
+struct AckOptions {
     version: i16,
     /// Whether the request says that it renews locks.
     is_renew: bool,
 }
 
-impl AckTerms {
+impl AckOptions {
     /// What a member says of one partition (`KafkaApis.validateAcknowledgementBatches`).
     fn read(self, batches: &[AcknowledgementBatch]) -> Result<Vec<AckBatch>, ErrorCode> {
         let mut spoken_to = -1;
@@ -290,15 +290,15 @@ fn acknowledge<'a>(
     caller: &Caller,
     image: &Image,
     session: &SessionKey,
-    said: impl Iterator<Item = (PartitionKey, &'a [AcknowledgementBatch])>,
-    terms: AckTerms,
+    given: impl Iterator<Item = (PartitionKey, &'a [AcknowledgementBatch])>,
+    opts: AckOptions,
 ) -> Vec<AckUnderWay> {
     let one = |(key, batches): (PartitionKey, &[AcknowledgementBatch])| {
         let begun = match exists(caller, image, key) {
             Err(code @ (ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed)) => {
                 Err(code.into())
             }
-            exists => terms.read(batches).map_err(Rejection::from).and_then(|acks| {
+            exists => opts.read(batches).map_err(Rejection::from).and_then(|acks| {
                 exists?;
                 let some = !acks.is_empty();
                 some.then(|| broker.share.acknowledge(session, key, &acks)).transpose()
@@ -306,7 +306,7 @@ fn acknowledge<'a>(
         };
         (key, begun)
     };
-    said.map(one).collect()
+    given.map(one).collect()
 }
 
 /// The error code of each partition's acknowledgements, and its message.
@@ -316,7 +316,9 @@ async fn results(acks: Vec<AckUnderWay>) -> AckResults {
     let mut out = BTreeMap::new();
     for (key, under_way) in acks {
         let (done, message) = match under_way {
-            Ok(Some(told)) => (told.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)), None),
+            Ok(Some(reply_rx)) => {
+                (reply_rx.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)), None)
+            }
             Ok(None) => (Ok(()), None),
             Err(why) => (Err(why.code), why.message.map(str::to_owned)),
         };
@@ -325,15 +327,15 @@ async fn results(acks: Vec<AckUnderWay>) -> AckResults {
     out
 }
 
-/// How a fetch is answered.
-struct Answer {
+/// Builds a fetch's response.
+struct Responder {
     session: SessionKey,
     epoch: i32,
     /// Partitions that do not exist.
     wrong: BTreeMap<PartitionKey, ErrorCode>,
 }
 
-impl Answer {
+impl Responder {
     fn of_fetch(
         self,
         broker: &Broker,
@@ -357,7 +359,7 @@ impl Answer {
                 data.retain(|(key, data)| {
                     let records = !data.acquired_records.is_empty();
                     let error = data.error_code != ErrorCode::None;
-                    sessions.tell(&session, *key, Told { records, error })
+                    sessions.should_include(&session, *key, PartitionSummary { records, error })
                 });
             } else {
                 response.error_code = ErrorCode::InvalidShareSessionEpoch;
@@ -388,13 +390,16 @@ impl Answer {
     }
 }
 
-fn partition_data(key: PartitionKey, result: Result<Got, ErrorCode>) -> SharePartitionData {
+fn partition_data(
+    key: PartitionKey,
+    result: Result<AcquiredSlice, ErrorCode>,
+) -> SharePartitionData {
     let partition_index = key.1;
     match result {
-        Ok(got) if !got.acquired.is_empty() => SharePartitionData {
+        Ok(actual) if !actual.acquired.is_empty() => SharePartitionData {
             partition_index,
-            records: Records::from_slices(got.records),
-            acquired_records: got
+            records: Records::from_slices(actual.records),
+            acquired_records: actual
                 .acquired
                 .iter()
                 .map(|a| AcquiredRecords {
@@ -414,7 +419,7 @@ fn partition_data(key: PartitionKey, result: Result<Got, ErrorCode>) -> SharePar
     }
 }
 
-/// Tells of each partition what became of its acknowledgements.
+/// Adds each partition's acknowledgement result.
 fn add_acks(data: &mut Vec<(PartitionKey, SharePartitionData)>, mut acked: AckResults) {
     for (key, data) in data.iter_mut() {
         if let Some(result) = acked.remove(key) {
@@ -422,7 +427,7 @@ fn add_acks(data: &mut Vec<(PartitionKey, SharePartitionData)>, mut acked: AckRe
         }
     }
     data.extend(acked.into_iter().map(|(key, result)| {
-        let mut data = partition_data(key, Ok(Got::default()));
+        let mut data = partition_data(key, Ok(AcquiredSlice::default()));
         (data.acknowledge_error_code, data.acknowledge_error_message) = result;
         (key, data)
     }));
@@ -459,7 +464,7 @@ fn acknowledged(
     }
 }
 
-/// The leader of a partition of which `code` is told; nothing if that sends nobody away.
+/// The leader of a partition that gets `code`; nothing if that is no redirect.
 fn pointed(leaders: &mut Leaders<'_>, key: PartitionKey, code: ErrorCode) -> ShareLeader {
     if !Leaders::sends_away(code) {
         return ShareLeader::default();

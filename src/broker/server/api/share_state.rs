@@ -1,6 +1,6 @@
 //! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState,
-//! ReadShareGroupStateSummary: what other brokers ask this share coordinator
-//! (`ShareCoordinatorService.java`). Requests without a group are answered with nothing, and so are
+//! ReadShareGroupStateSummary: other brokers' requests to this share coordinator
+//! (`ShareCoordinatorService.java`). Requests without a group get an empty response, and so do
 //! those with a topic without partitions, of which the first API only passes over that topic.
 
 use std::{future::Future, sync::Arc};
@@ -46,12 +46,12 @@ pub(super) fn topic(broker: &Broker) -> pb::CreatableTopic {
     }
 }
 
-/// Asks about all partitions of all topics, and gives the answers in the request's order.
+/// Queries all partitions of all topics, and returns the results in the request's order.
 async fn each<P, R, F: Future<Output = R>>(
     group: &str,
     topics: Vec<(Uuid, Vec<P>)>,
     partition: impl Fn(&P) -> PartitionId,
-    ask: impl Fn(ShareKey, P) -> F,
+    request: impl Fn(ShareKey, P) -> F,
 ) -> Vec<(Uuid, Vec<R>)> {
     if group.is_empty() {
         return Vec::new();
@@ -62,23 +62,23 @@ async fn each<P, R, F: Future<Output = R>>(
         all.extend(partitions.into_iter().map(|p| (topic, p)));
     }
     let group: Arc<str> = group.into();
-    let asks = all.into_iter().map(|(topic, p)| {
-        ask(ShareKey { group: Arc::clone(&group), topic, partition: partition(&p) }, p)
+    let requests = all.into_iter().map(|(topic, p)| {
+        request(ShareKey { group: Arc::clone(&group), topic, partition: partition(&p) }, p)
     });
-    let mut answers = join_bounded(asks).await.into_iter();
-    counts.into_iter().map(|(topic, n)| (topic, answers.by_ref().take(n).collect())).collect()
+    let mut responses = join_bounded(requests).await.into_iter();
+    counts.into_iter().map(|(topic, n)| (topic, responses.by_ref().take(n).collect())).collect()
 }
 
-/// Asks the share coordinator unless an epoch is negative, which would bypass its fencing
+/// Calls the share coordinator unless an epoch is negative, which would bypass its fencing
 /// (KAFKA-20743).
 async fn with_epochs<T>(
     epochs: &[i32],
-    ask: impl Future<Output = Result<T, ErrorCode>>,
+    request: impl Future<Output = Result<T, ErrorCode>>,
 ) -> Result<T, ErrorCode> {
     if epochs.iter().any(|epoch| *epoch < 0) {
         return Err(ErrorCode::InvalidRequest);
     }
-    ask.await
+    request.await
 }
 
 fn outcome(partition: PartitionId, done: Result<(), ErrorCode>) -> StatePartitionResult {

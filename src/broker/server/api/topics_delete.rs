@@ -36,7 +36,7 @@ pub(crate) async fn delete_topics(
     let (mut found, denied): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|(id, name)| !by_id.contains(id) || caller.may_delete(name));
     responses.extend(denied.into_iter().map(|(topic_id, name)| DeletableTopicResult {
-        name: Some(name).filter(|name| caller.sees_topic(name)),
+        name: Some(name).filter(|name| caller.can_see_topic(name)),
         topic_id,
         error_code: ErrorCode::TopicAuthorizationFailed,
         error_message: None,
@@ -69,7 +69,7 @@ fn named(request: DeleteTopicsRequest) -> Vec<Entry> {
     by_name.chain(request.topics.into_iter().map(|t| (t.name, t.topic_id))).collect()
 }
 
-/// The topics to delete, and the answers for entries that cannot be obeyed. A topic that is named
+/// The topics to delete, and the results for rejected entries. A topic that is named
 /// twice, be it by name, by id or by both, is not deleted at all. `behind`: why the image may not be
 /// the newest; then nobody can say that a topic is unknown.
 fn meant(
@@ -225,7 +225,7 @@ mod tests {
         delta.image().clone()
     }
 
-    /// What is deleted, and the answers to the rest as `name/id: code`.
+    /// What is deleted, and the results for the rest as `name/id: code`.
     fn sorted(entries: &[(Option<&str>, u8)]) -> (Vec<String>, Vec<String>) {
         let image = image(&[("a", 1), ("b", 2), ("c", 3)]);
         let entries = entries.iter().map(|(n, id)| (n.map(str::to_owned), Uuid([*id; 16])));

@@ -32,7 +32,7 @@ use crate::{
     },
 };
 
-/// Up to this version clients ask for themselves; from the next one brokers ask for them.
+/// Up to this version clients send it themselves; from the next one brokers do it for them.
 const ADD_CLIENT_VERSION_MAX: i16 = 3;
 /// The `transaction.version` of a client that lets brokers add partitions, and ends transactions by
 /// EndTxn 5 (`TransactionVersion.transactionVersionFor…`).
@@ -110,7 +110,7 @@ async fn add(
     }
 }
 
-/// The answers if a partition cannot be added: one that cannot be spoils it for all. Clients may not
+/// The results if a partition cannot be added: one failure fails them all. Clients may not
 /// write to topics that brokers keep for themselves.
 fn refused(
     broker: &Broker,
@@ -147,7 +147,7 @@ fn by_topic(codes: BTreeMap<TopicPartition, ErrorCode>) -> Vec<AddPartitionsToTx
     topics
 }
 
-/// AddOffsetsToTxn. Only clients that do not let brokers add partitions ask it.
+/// AddOffsetsToTxn. Only clients that do not let brokers add partitions send it.
 pub(crate) async fn add_offsets_to_txn(
     broker: &Broker,
     caller: &Caller,
@@ -164,7 +164,7 @@ pub(crate) async fn add_offsets_to_txn(
     AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code }
 }
 
-/// EndTxn. Answered once the decision is committed; markers follow.
+/// EndTxn. Responds once the decision is committed; markers follow.
 pub(crate) async fn end_txn(
     broker: &Broker,
     caller: &Caller,

@@ -23,7 +23,7 @@ use crate::{
 /// Codes by topic and partition.
 type Results = BTreeMap<String, BTreeMap<PartitionId, ErrorCode>>;
 
-/// WriteTxnMarkers. Answers once all markers are replicated as acks=all asks for, or cannot be.
+/// WriteTxnMarkers. Responds once all markers are replicated as acks=all requires, or cannot be.
 pub(crate) async fn write_txn_markers(
     broker: &Broker,
     _caller: &Caller,
@@ -86,7 +86,7 @@ fn begin<'a>(
                      or that the topic missed while it was deleted"
                 ),
                 Ok(false) => return ready(ErrorCode::None).boxed(),
-                Err(refusal) => return ready(refusal.code).boxed(),
+                Err(rejection) => return ready(rejection.code).boxed(),
             }
         }
         if topic == OFFSETS_TOPIC {
@@ -101,7 +101,7 @@ fn begin<'a>(
         }
         let appended = built.as_ref().map_err(|code| *code).and_then(|batch| {
             let done = broker.replicas.append_marker(&slot, batch, transaction_version);
-            done.map_err(|refusal| refusal.code)
+            done.map_err(|rejection| rejection.code)
         });
         let wait = match appended {
             Ok(Some(wait)) => wait,

@@ -83,7 +83,7 @@ pub(crate) fn api_versions(
 }
 
 /// Whether the client takes this node for another: its addresses are those of a cluster that is gone, and it
-/// has to begin anew (KIP-1242). As in Kafka, controllers do not look.
+/// has to rebootstrap (KIP-1242). As in Kafka, controllers do not check.
 fn mistaken(node: &dyn Admin, caller: &Caller, request: &ApiVersionsRequest) -> Option<ErrorCode> {
     if caller.version < 5 {
         return None;
@@ -97,7 +97,7 @@ fn mistaken(node: &dyn Admin, caller: &Caller, request: &ApiVersionsRequest) -> 
     }
 }
 
-/// Consumer groups, share groups and streams groups exist once their features are finalized; clients are asked for
+/// Consumer, share and streams groups exist once their features are finalized; clients must send
 /// their metrics where somebody may read them, as in Kafka.
 fn is_on(key: ApiKey, node: &dyn Admin, image: &Image) -> bool {
     let feature = match key {
@@ -127,8 +127,8 @@ fn advertised(row: &super::Row) -> ApiVersion {
     ApiVersion { api_key: row.key.code(), min_version: min, max_version: row.key.max_version() }
 }
 
-/// The answer to a version of ApiVersions that is not known: in version 0, with the range of
-/// ApiVersions itself, so that the client can ask again.
+/// The response to an unknown version of ApiVersions: in version 0, with the range of
+/// ApiVersions itself, so that the client can retry.
 pub(crate) fn unsupported() -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion,

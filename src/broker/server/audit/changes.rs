@@ -54,7 +54,7 @@ pub(in crate::server) trait Audited: Request + Send + 'static {
         true
     }
 
-    /// Logs each change that it asks for.
+    /// Logs each change that it requests.
     fn log(&self, response: Option<&Self::Response>, context: &Context);
 }
 

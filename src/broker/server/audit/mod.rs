@@ -1,5 +1,5 @@
 //! The audit log of changes: one line for each resource of a request, written before the response is sent.
-//! It works on frames, so it also covers requests that are denied or that Kafka's controllers answer.
+//! It works on frames, so it also covers denied requests and those that Kafka's controllers handle.
 
 mod changes;
 mod operations;

@@ -1,5 +1,5 @@
-//! Metrics that clients send of themselves (KIP-714, `ClientMetricsManager`): which of them this broker asks
-//! of whom, and the last numbers of each client, for who reads the broker's own. Uses `otlp`.
+//! Metrics that clients push (KIP-714, `ClientMetricsManager`): which of them this broker requests
+//! from whom, and the last values of each client, for who reads the broker's own. Uses `otlp`.
 
 mod otlp;
 
@@ -19,7 +19,7 @@ use crate::{
     },
     record::{
         batch::crc32c,
-        compress::{Codec, InflateError, Scratch, inflate},
+        compress::{Codec, DecompressionError, Scratch, decompress},
     },
     server::context::{Caller, Software},
     wire::api::client_metrics::PushTelemetryRequest,
@@ -34,7 +34,7 @@ const CLIENTS_MAX: usize = 16_384;
 const SAMPLES_MAX: usize = 20_000;
 /// A client that was silent for so long, and for three times its interval, is forgotten.
 const SILENCE_MIN: Duration = Duration::from_secs(60);
-/// How often a client without any subscription asks for one, in milliseconds.
+/// How often a client without any subscription polls for one, in milliseconds.
 const INTERVAL_MS: i32 = 300_000;
 /// Stands for all metrics.
 const ALL: &str = "*";
@@ -52,10 +52,10 @@ struct Clients {
     left_out: u64,
 }
 
-/// What a client is asked for.
+/// What a client is to push.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
-    /// The same wherever and whenever the client is asked for the same.
+pub(crate) struct RequestedMetrics {
+    /// The same wherever and whenever the same is requested of the client.
     pub id: i32,
     /// How often it is to send them, in milliseconds.
     pub interval_ms: i32,
@@ -75,9 +75,9 @@ pub struct Client {
     /// Its numbers, in the order of their names.
     pub samples: Arc<[Sample]>,
     conn: u64,
-    asked: Asked,
-    /// When it was last told what to send.
-    told: Option<Mono>,
+    requested: RequestedMetrics,
+    /// When it last got its subscription.
+    sent_at: Option<Mono>,
     pushed: Option<Mono>,
     seen: Mono,
     /// It said that it ends.
@@ -89,32 +89,32 @@ impl ClientMetrics {
     /// What client `id` is to send.
     ///
     /// # Errors
-    /// `ThrottlingQuotaExceeded`: it asks again too early.
+    /// `ThrottlingQuotaExceeded`: it polls again too early.
     pub(crate) fn subscribe(
         &self,
         id: Uuid,
         caller: &Caller,
         image: &Image,
         now: Mono,
-    ) -> Result<Asked, ErrorCode> {
+    ) -> Result<RequestedMetrics, ErrorCode> {
         let mut clients = self.lock();
         let client = clients.client(id, caller, image, now);
-        let must_ask = matches!(
+        let must_resubscribe = matches!(
             client.last_error,
             ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType
         );
-        if !must_ask && !client.is_due(now) {
+        if !must_resubscribe && !client.is_due(now) {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
-        client.told = Some(now);
+        client.sent_at = Some(now);
         client.last_error = ErrorCode::None;
-        Ok(client.asked.clone())
+        Ok(client.requested.clone())
     }
 
     /// Takes a push of `bytes_max` at most, as it comes and decompressed.
     ///
     /// # Errors
-    /// As Kafka: the code says whether the client tries again, asks anew what to send, or gives up.
+    /// As Kafka: the code says whether the client retries, refetches its subscription, or gives up.
     pub(crate) fn push(
         &self,
         request: &PushTelemetryRequest,
@@ -174,19 +174,22 @@ fn read(codec: Codec, bytes: &[u8], bytes_max: usize) -> Result<Samples, ErrorCo
     if bytes.is_empty() {
         return Ok(Samples::default());
     }
-    let plain = inflate(codec, bytes, bytes_max, &mut Scratch::default()).map_err(|e| match e {
-        InflateError::TooLarge => ErrorCode::TelemetryTooLarge,
-        InflateError::Corrupt { .. } | InflateError::UnknownCodec(_) => ErrorCode::InvalidRecord,
-    })?;
+    let plain =
+        decompress(codec, bytes, bytes_max, &mut Scratch::default()).map_err(|e| match e {
+            DecompressionError::TooLarge => ErrorCode::TelemetryTooLarge,
+            DecompressionError::Corrupt { .. } | DecompressionError::UnknownCodec(_) => {
+                ErrorCode::InvalidRecord
+            }
+        })?;
     Samples::read(&plain).map_err(|_| ErrorCode::InvalidRecord)
 }
 
 impl Clients {
     /// The client of this id, as it calls now; with other subscriptions, or over another connection, it
-    /// begins anew, but for its numbers.
+    /// is reset, except for its metrics.
     fn client(&mut self, id: Uuid, caller: &Caller, image: &Image, now: Mono) -> &mut Client {
         self.subscribe_to(image);
-        let asked = self.asked(id, caller);
+        let requested = self.requested_metrics(id, caller);
         if !self.by_id.contains_key(&id) && self.by_id.len() >= CLIENTS_MAX {
             self.forget_silent(now);
             let oldest = self.by_id.iter().min_by_key(|(_, client)| client.seen);
@@ -202,15 +205,15 @@ impl Clients {
             host: Arc::clone(&caller.host),
             samples,
             conn: caller.conn,
-            asked: asked.clone(),
-            told: None,
+            requested: requested.clone(),
+            sent_at: None,
             pushed: None,
             seen: now,
             ends: false,
             last_error: ErrorCode::None,
         };
         let client = self.by_id.entry(id).or_insert_with(|| new(Arc::default()));
-        if client.conn != caller.conn || client.asked != asked {
+        if client.conn != caller.conn || client.requested != requested {
             *client = new(mem::take(&mut client.samples));
         }
         client.seen = now;
@@ -227,8 +230,8 @@ impl Clients {
         }
     }
 
-    /// What all subscriptions together ask of a client.
-    fn asked(&self, id: Uuid, caller: &Caller) -> Asked {
+    /// What all subscriptions together request of a client.
+    fn requested_metrics(&self, id: Uuid, caller: &Caller) -> RequestedMetrics {
         let (id_text, port) = (id.to_string(), caller.port.to_string());
         let Software { name, version } = &*caller.software;
         let host = caller.host.trim_start_matches('/');
@@ -244,7 +247,7 @@ impl Clients {
             metrics = BTreeSet::from([ALL.to_owned()]);
         }
         let sum = crc32c(format!("{id_text}{metrics:?}{interval_ms}").as_bytes());
-        Asked { id: sum.cast_signed(), interval_ms, metrics }
+        RequestedMetrics { id: sum.cast_signed(), interval_ms, metrics }
     }
 
     /// Puts `samples` in the place of those that the client sent before.
@@ -262,7 +265,8 @@ impl Clients {
 
     fn forget_silent(&mut self, now: Mono) {
         let is_silent = |client: &Client| {
-            let interval = Duration::from_millis(client.asked.interval_ms.unsigned_abs().into());
+            let interval =
+                Duration::from_millis(client.requested.interval_ms.unsigned_abs().into());
             now.since(client.seen) > SILENCE_MIN.max(interval * 3)
         };
         let silent = self.by_id.iter().filter(|(_, client)| is_silent(client));
@@ -281,8 +285,8 @@ impl Clients {
 impl Client {
     /// Whether its interval has passed since it last came.
     fn is_due(&self, now: Mono) -> bool {
-        let interval = Duration::from_millis(self.asked.interval_ms.unsigned_abs().into());
-        self.told.max(self.pushed).is_none_or(|last| now.since(last) >= interval)
+        let interval = Duration::from_millis(self.requested.interval_ms.unsigned_abs().into());
+        self.sent_at.max(self.pushed).is_none_or(|last| now.since(last) >= interval)
     }
 
     /// Whether a push may come now; with its codec.
@@ -296,12 +300,12 @@ impl Client {
             return Err(ErrorCode::InvalidRequest);
         }
         // The first one may come early: clients spread them over the interval.
-        if self.told > self.pushed || self.is_due(now) {
+        if self.sent_at > self.pushed || self.is_due(now) {
             self.pushed = Some(now);
         } else if !request.terminating {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
-        if request.subscription_id != self.asked.id {
+        if request.subscription_id != self.requested.id {
             return Err(ErrorCode::UnknownSubscriptionId);
         }
         let codec = u8::try_from(request.compression_type).ok().map(Codec::from_id);
@@ -360,10 +364,10 @@ mod tests {
         Uuid([n; 16])
     }
 
-    fn push(id: Uuid, asked: &Asked, n: i64) -> PushTelemetryRequest {
+    fn push(id: Uuid, requested: &RequestedMetrics, n: i64) -> PushTelemetryRequest {
         PushTelemetryRequest {
             client_instance_id: id,
-            subscription_id: asked.id,
+            subscription_id: requested.id,
             metrics: otlp::tests::gauge("a", n).into(),
             ..Default::default()
         }
@@ -376,33 +380,37 @@ mod tests {
         assert_eq!((none.metrics.len(), none.interval_ms), (0, 300_000));
         let some =
             image(&[("metrics", "a.,b."), ("interval.ms", "1000"), ("match", "client_id=c")]);
-        let asked = all.subscribe(id(1), &caller(1), &some, at(1)).unwrap();
-        assert_eq!((asked.metrics.len(), asked.interval_ms), (2, 1000), "at once: it is news");
-        assert_ne!(asked.id, none.id);
+        let requested = all.subscribe(id(1), &caller(1), &some, at(1)).unwrap();
+        assert_eq!(
+            (requested.metrics.len(), requested.interval_ms),
+            (2, 1000),
+            "at once: it is news"
+        );
+        assert_ne!(requested.id, none.id);
         let again = all.subscribe(id(1), &caller(1), &some, at(900));
         assert_eq!(again, Err(ErrorCode::ThrottlingQuotaExceeded));
         let other = image(&[("metrics", "a."), ("match", "client_id=d")]);
         assert_eq!(all.subscribe(id(1), &caller(1), &other, at(901)).unwrap().metrics.len(), 0);
         let star = image(&[("metrics", "a.,*")]);
-        let asked = all.subscribe(id(1), &caller(1), &star, at(902)).unwrap();
-        assert_eq!(asked.metrics, BTreeSet::from(["*".to_owned()]));
+        let requested = all.subscribe(id(1), &caller(1), &star, at(902)).unwrap();
+        assert_eq!(requested.metrics, BTreeSet::from(["*".to_owned()]));
     }
 
     #[test]
     fn pushes_come_at_their_time_and_the_last_one_counts() {
         let (all, image) =
             (ClientMetrics::default(), image(&[("metrics", "*"), ("interval.ms", "1000")]));
-        let asked = all.subscribe(id(1), &caller(1), &image, at(0)).unwrap();
+        let requested = all.subscribe(id(1), &caller(1), &image, at(0)).unwrap();
         let send = |request: &PushTelemetryRequest, ms| {
             all.push(request, &caller(1), &image, at(ms), BYTES_MAX)
         };
         let value =
             |ms| all.clients(at(ms)).first().and_then(|(_, c)| Some(c.samples.first()?.value));
-        let first = push(id(1), &asked, 5);
+        let first = push(id(1), &requested, 5);
         assert_eq!(send(&first, 500), Ok(()), "the first may be early");
         assert_eq!(send(&first, 1400), Err(ErrorCode::ThrottlingQuotaExceeded));
         assert_eq!(value(1400), Some(5.0));
-        assert_eq!(send(&push(id(1), &asked, 6), 1500), Ok(()));
+        assert_eq!(send(&push(id(1), &requested, 6), 1500), Ok(()));
         assert_eq!(value(1500), Some(6.0));
 
         let old = PushTelemetryRequest { subscription_id: 1, ..first.clone() };
@@ -415,10 +423,10 @@ mod tests {
         assert_eq!(send(&large, 7000), Err(ErrorCode::TelemetryTooLarge));
         let broken = PushTelemetryRequest { metrics: vec![0xff; 9].into(), ..first.clone() };
         assert_eq!(send(&broken, 9000), Err(ErrorCode::InvalidRecord));
-        let nobody = push(Uuid::ZERO, &asked, 5);
+        let nobody = push(Uuid::ZERO, &requested, 5);
         assert_eq!(send(&nobody, 9000), Err(ErrorCode::InvalidRequest));
 
-        let last = PushTelemetryRequest { terminating: true, ..push(id(1), &asked, 7) };
+        let last = PushTelemetryRequest { terminating: true, ..push(id(1), &requested, 7) };
         assert_eq!(send(&last, 9001), Ok(()), "the last may be early, too");
         assert_eq!(send(&first, 20_000), Err(ErrorCode::InvalidRequest), "it had said good-bye");
         assert_eq!(value(70_000), Some(7.0), "the last numbers can still be read");
@@ -433,9 +441,9 @@ mod tests {
         let clients = SAMPLES_MAX / otlp::SAMPLES_MAX + 1;
         for n in 0..clients {
             let id = id(u8::try_from(n + 1).unwrap());
-            let asked = all.subscribe(id, &caller(1), &image, at(0)).unwrap();
+            let requested = all.subscribe(id, &caller(1), &image, at(0)).unwrap();
             let request =
-                PushTelemetryRequest { metrics: metrics.clone().into(), ..push(id, &asked, 1) };
+                PushTelemetryRequest { metrics: metrics.clone().into(), ..push(id, &requested, 1) };
             all.push(&request, &caller(1), &image, at(1), metrics.len()).unwrap();
         }
         let kept: usize = all.clients(at(1)).iter().map(|(_, client)| client.samples.len()).sum();

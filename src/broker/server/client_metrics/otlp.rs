@@ -22,7 +22,7 @@ type Labels = Vec<(String, String)>;
 pub struct Sample {
     /// Without the ending `_total`, which counters get where they are shown.
     pub name: String,
-    /// What tells it from others of this name.
+    /// What distinguishes it from others of this name.
     pub labels: Labels,
     /// Whether it only grows.
     pub is_counter: bool,
@@ -105,7 +105,7 @@ impl Samples {
             match value {
                 // A client that does not know a number says so.
                 Some(value) if value.is_nan() => {}
-                // Clients were asked for sums since their start.
+                // Cumulative sums were requested of clients.
                 Some(value) if is_fit && !is_delta => {
                     self.found.insert((name.to_owned(), labels), (is_counter, value));
                 }

@@ -72,7 +72,7 @@ macro_rules! of_cluster {
                     return Verdict::Pass;
                 }
                 let error_code = ClusterAuthorizationFailed;
-                Verdict::Refused($response { error_code, ..Default::default() })
+                Verdict::Rejected($response { error_code, ..Default::default() })
             }
         }
     )* };
@@ -118,13 +118,13 @@ free! {
 }
 
 impl Guarded for DescribeClusterRequest {
-    /// Brokers tell everybody where they are; a controller only who runs the cluster.
+    /// Brokers show their addresses to everybody; a controller only to operators.
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<DescribeClusterResponse> {
         if access.role == Role::Broker || access.cluster(Operation::Alter) {
             return Verdict::Pass;
         }
         let error_code = ClusterAuthorizationFailed;
-        Verdict::Refused(DescribeClusterResponse { error_code, ..Default::default() })
+        Verdict::Rejected(DescribeClusterResponse { error_code, ..Default::default() })
     }
 }
 
@@ -141,7 +141,7 @@ impl Guarded for ElectLeadersRequest {
             partition_result: topic.partitions.iter().map(refused).collect(),
         });
         let replica_election_results = topics.collect();
-        Verdict::Refused(ElectLeadersResponse {
+        Verdict::Rejected(ElectLeadersResponse {
             error_code,
             replica_election_results,
             ..Default::default()
@@ -165,7 +165,7 @@ impl Guarded for AlterPartitionReassignmentsRequest {
             ReassignableTopicResponse { name: topic.name.clone(), partitions }
         });
         let responses = topics.collect();
-        Verdict::Refused(AlterPartitionReassignmentsResponse {
+        Verdict::Rejected(AlterPartitionReassignmentsResponse {
             error_code,
             responses,
             ..Default::default()
@@ -181,7 +181,7 @@ impl Guarded for CreateAclsRequest {
         let refused =
             AclCreationResult { error_code: ClusterAuthorizationFailed, error_message: None };
         let results = vec![refused; self.creations.len()];
-        Verdict::Refused(CreateAclsResponse { throttle_time_ms: 0, results })
+        Verdict::Rejected(CreateAclsResponse { throttle_time_ms: 0, results })
     }
 }
 
@@ -193,7 +193,7 @@ impl Guarded for DeleteAclsRequest {
         let error_code = ClusterAuthorizationFailed;
         let refused = DeleteAclsFilterResult { error_code, ..Default::default() };
         let filter_results = vec![refused; self.filters.len()];
-        Verdict::Refused(DeleteAclsResponse { throttle_time_ms: 0, filter_results })
+        Verdict::Rejected(DeleteAclsResponse { throttle_time_ms: 0, filter_results })
     }
 }
 
@@ -208,7 +208,7 @@ impl Guarded for AlterClientQuotasRequest {
             entity: entry.entity.clone(),
         });
         let entries = refused.collect();
-        Verdict::Refused(AlterClientQuotasResponse { throttle_time_ms: 0, entries })
+        Verdict::Rejected(AlterClientQuotasResponse { throttle_time_ms: 0, entries })
     }
 }
 
@@ -221,7 +221,7 @@ impl Guarded for DescribeUserScramCredentialsRequest {
         let error_code = ClusterAuthorizationFailed;
         let refused = DescribeUserScramCredentialsResult { error_code, ..Default::default() };
         let results = vec![refused; self.users.as_ref().map_or(0, Vec::len)];
-        Verdict::Refused(DescribeUserScramCredentialsResponse {
+        Verdict::Rejected(DescribeUserScramCredentialsResponse {
             error_code,
             results,
             ..Default::default()
@@ -244,7 +244,7 @@ impl Guarded for AlterUserScramCredentialsRequest {
             error_message: None,
         });
         let results = refused.collect();
-        Verdict::Refused(AlterUserScramCredentialsResponse { throttle_time_ms: 0, results })
+        Verdict::Rejected(AlterUserScramCredentialsResponse { throttle_time_ms: 0, results })
     }
 }
 
@@ -264,7 +264,7 @@ impl Guarded for AlterReplicaLogDirsRequest {
             partitions: topic.partitions.iter().map(refused).collect(),
         });
         let results = results.collect();
-        Verdict::Refused(AlterReplicaLogDirsResponse { throttle_time_ms: 0, results })
+        Verdict::Rejected(AlterReplicaLogDirsResponse { throttle_time_ms: 0, results })
     }
 }
 
@@ -282,7 +282,7 @@ impl Guarded for TierRequest {
             return Verdict::Pass;
         }
         let error_message = Some(format!("This needs the ACLs {needed:?} on the cluster."));
-        Verdict::Refused(TierResponse {
+        Verdict::Rejected(TierResponse {
             error_code: ClusterAuthorizationFailed,
             error_message,
             ..Default::default()
@@ -295,7 +295,7 @@ impl Guarded for SchemasRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<SchemasResponse> {
         match access.cluster(Operation::ClusterAction) {
             true => Verdict::Pass,
-            false => Verdict::Refused(SchemasResponse {
+            false => Verdict::Rejected(SchemasResponse {
                 error_code: ClusterAuthorizationFailed,
                 ..Default::default()
             }),
@@ -316,16 +316,16 @@ impl Guarded for ManageRequest {
         if let Some((error_code, needed)) = denied {
             let error_message =
                 Some(format!("authorization failed: {} needs {needed}", access.principal));
-            return Verdict::Refused(ManageResponse {
+            return Verdict::Rejected(ManageResponse {
                 error_code,
                 error_message,
                 ..Default::default()
             });
         }
-        let sees = access.sight();
+        let can_see = access.topic_filter();
         // They stay in the list, since tools warn by their number and expiry.
         Verdict::Partly(Box::new(move |response: &mut ManageResponse| {
-            for topic in response.deleted.iter_mut().filter(|topic| !sees(&topic.name)) {
+            for topic in response.deleted.iter_mut().filter(|topic| !can_see(&topic.name)) {
                 "<hidden>".clone_into(&mut topic.name);
             }
         }))
@@ -378,7 +378,7 @@ impl Guarded for ScrubRequest {
         };
         let error_message =
             Some(format!("authorization failed: {} needs {needed}", access.principal));
-        Verdict::Refused(ScrubResponse { error_code, error_message, ..Default::default() })
+        Verdict::Rejected(ScrubResponse { error_code, error_message, ..Default::default() })
     }
 }
 
@@ -408,7 +408,7 @@ impl Guarded for SyncRequest {
 
         let message =
             format!("authorization failed: {} needs Describe on {resource}", access.principal);
-        Verdict::Refused(SyncResponse {
+        Verdict::Rejected(SyncResponse {
             error_code,
             error_message: Some(message),
             replicas: vec![],

@@ -26,7 +26,7 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// The error if they may not; kinds of resources that nobody knows are the handler's to refuse.
-fn refusal(access: &Access, operation: Operation, kind: i8, name: &str) -> Option<ErrorCode> {
+fn rejection(access: &Access, operation: Operation, kind: i8, name: &str) -> Option<ErrorCode> {
     let by_cluster = match (kind, access.role) {
         (BROKER_LOGGER, Role::Controller) if operation == Operation::AlterConfigs => {
             Operation::ClusterAction
@@ -49,12 +49,12 @@ impl Guarded for DescribeConfigsRequest {
         let mut codes = Vec::new();
         let denied = take_denied(&mut self.resources, |r| {
             let operation = Operation::DescribeConfigs;
-            let code = refusal(access, operation, r.resource_type, &r.resource_name);
+            let code = rejection(access, operation, r.resource_type, &r.resource_name);
             codes.extend(code);
             code.is_none()
         });
-        partly(denied, |answer: &mut DescribeConfigsResponse, denied| {
-            answer.results.extend(denied.into_iter().zip(codes).map(|(resource, error_code)| {
+        partly(denied, |reply: &mut DescribeConfigsResponse, denied| {
+            reply.results.extend(denied.into_iter().zip(codes).map(|(resource, error_code)| {
                 DescribeConfigsResult {
                     error_code,
                     error_message: None,
@@ -80,7 +80,7 @@ macro_rules! altered {
                         return true;
                     }
                     let operation = Operation::AlterConfigs;
-                    let code = refusal(access, operation, r.resource_type, &r.resource_name);
+                    let code = rejection(access, operation, r.resource_type, &r.resource_name);
                     let code = code.map(|code| (code, None)).or_else(|| {
                         let changes = r.configs.iter().map(|$e| {
                             ($e.name.as_str(), $e.value.as_deref().filter(|_| !$deletes))
@@ -97,9 +97,9 @@ macro_rules! altered {
                     codes.extend(code);
                     code.is_none()
                 });
-                partly(denied, |answer: &mut $response, denied| {
+                partly(denied, |reply: &mut $response, denied| {
                     let refused = denied.into_iter().zip(codes);
-                    answer.responses.extend(refused.map(|(resource, (error_code, message))| {
+                    reply.responses.extend(refused.map(|(resource, (error_code, message))| {
                         AlterConfigsResourceResponse {
                             error_code,
                             error_message: message.map(str::to_owned),
@@ -114,7 +114,7 @@ macro_rules! altered {
 }
 
 altered! {
-    // It cannot change loggers, whoever asks: the handler says so.
+    // It cannot change loggers, for any caller: the handler says so.
     AlterConfigsRequest => AlterConfigsResponse, but Some(BROKER_LOGGER), |e| e.value.is_none();
     IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, but None,
         |e| e.config_operation == DELETE;

@@ -1,4 +1,4 @@
-//! Groups and their offsets. Topics within them are resolved, and asked for, by `api/groups::Names`.
+//! Groups and their offsets. Topics within them are resolved and authorized by `api/groups::Names`.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ macro_rules! of_members {
                     return Verdict::Pass;
                 }
                 let error_code = GroupAuthorizationFailed;
-                Verdict::Refused($response { error_code, ..Default::default() })
+                Verdict::Rejected($response { error_code, ..Default::default() })
             }
         }
     )* };
@@ -57,7 +57,7 @@ impl Guarded for FindCoordinatorRequest {
             2 if access.version >= 6 => {
                 return match access.cluster(Operation::ClusterAction) {
                     true => Verdict::Pass,
-                    false => Verdict::Refused(FindCoordinatorResponse {
+                    false => Verdict::Rejected(FindCoordinatorResponse {
                         coordinators: self
                             .coordinator_keys
                             .iter()
@@ -73,7 +73,7 @@ impl Guarded for FindCoordinatorRequest {
         if access.version < 4 {
             return match access.may(Operation::Describe, kind, &self.key) {
                 true => Verdict::Pass,
-                false => Verdict::Refused(FindCoordinatorResponse {
+                false => Verdict::Rejected(FindCoordinatorResponse {
                     error_code: code,
                     node_id: -1,
                     port: -1,
@@ -84,8 +84,8 @@ impl Guarded for FindCoordinatorRequest {
         let denied = take_denied(&mut self.coordinator_keys, |key| {
             access.may(Operation::Describe, kind, key)
         });
-        partly(denied, move |answer: &mut FindCoordinatorResponse, denied| {
-            answer.coordinators.extend(denied.into_iter().map(|key| nowhere(key, code)));
+        partly(denied, move |reply: &mut FindCoordinatorResponse, denied| {
+            reply.coordinators.extend(denied.into_iter().map(|key| nowhere(key, code)));
         })
     }
 }
@@ -96,12 +96,12 @@ fn nowhere(key: String, error_code: ErrorCode) -> Coordinator {
 
 impl Guarded for ListGroupsRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<ListGroupsResponse> {
-        if access.sees(ResourceKind::Cluster, super::CLUSTER) {
+        if access.can_see(ResourceKind::Cluster, super::CLUSTER) {
             return Verdict::Pass;
         }
         let access = Arc::clone(access);
-        Verdict::Partly(Box::new(move |answer: &mut ListGroupsResponse| {
-            answer.groups.retain(|group| access.sees(ResourceKind::Group, &group.group_id));
+        Verdict::Partly(Box::new(move |reply: &mut ListGroupsResponse| {
+            reply.groups.retain(|group| access.can_see(ResourceKind::Group, &group.group_id));
         }))
     }
 }
@@ -110,11 +110,11 @@ impl Guarded for DescribeGroupsRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<DescribeGroupsResponse> {
         let denied = take_denied(&mut self.groups, |id| access.group(Operation::Describe, id));
         let access = Arc::clone(access);
-        Verdict::Partly(Box::new(move |answer: &mut DescribeGroupsResponse| {
-            for group in &mut answer.groups {
+        Verdict::Partly(Box::new(move |reply: &mut DescribeGroupsResponse| {
+            for group in &mut reply.groups {
                 shown(&access, &group.group_id, &mut group.authorized_operations);
             }
-            answer.groups.extend(denied.into_iter().map(|group_id| {
+            reply.groups.extend(denied.into_iter().map(|group_id| {
                 let error_code = GroupAuthorizationFailed;
                 DescribedGroup { error_code, group_id, ..Default::default() }
             }));
@@ -122,9 +122,9 @@ impl Guarded for DescribeGroupsRequest {
     }
 }
 
-/// What they may do to the group, where it was asked for.
+/// What they may do to the group, if requested.
 pub(super) fn shown(access: &Access, group: &str, operations: &mut i32) {
-    if *operations != allowed::NOT_ASKED {
+    if *operations != allowed::NOT_REQUESTED {
         *operations = access.operations(ResourceKind::Group, group);
     }
 }
@@ -132,8 +132,8 @@ pub(super) fn shown(access: &Access, group: &str, operations: &mut i32) {
 impl Guarded for DeleteGroupsRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<DeleteGroupsResponse> {
         let denied = take_denied(&mut self.groups_names, |id| access.group(Operation::Delete, id));
-        partly(denied, |answer: &mut DeleteGroupsResponse, denied| {
-            answer.results.extend(denied.into_iter().map(|group_id| DeletableGroupResult {
+        partly(denied, |reply: &mut DeleteGroupsResponse, denied| {
+            reply.results.extend(denied.into_iter().map(|group_id| DeletableGroupResult {
                 group_id,
                 error_code: GroupAuthorizationFailed,
                 ..Default::default()
@@ -159,7 +159,7 @@ impl Guarded for OffsetCommitRequest {
                 })
                 .collect(),
         });
-        Verdict::Refused(OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() })
+        Verdict::Rejected(OffsetCommitResponse { throttle_time_ms: 0, topics: topics.collect() })
     }
 }
 
@@ -169,8 +169,8 @@ impl Guarded for OffsetFetchRequest {
         if access.version >= 8 {
             let denied =
                 take_denied(&mut self.groups, |g| access.group(Operation::Describe, &g.group_id));
-            return partly(denied, move |answer: &mut OffsetFetchResponse, denied| {
-                answer.groups.extend(denied.into_iter().map(|group| OffsetFetchResponseGroup {
+            return partly(denied, move |reply: &mut OffsetFetchResponse, denied| {
+                reply.groups.extend(denied.into_iter().map(|group| OffsetFetchResponseGroup {
                     group_id: group.group_id,
                     error_code,
                     ..Default::default()
@@ -180,9 +180,9 @@ impl Guarded for OffsetFetchRequest {
         if access.group(Operation::Describe, &self.group_id) {
             return Verdict::Pass;
         }
-        // Version 1 has room for errors in partitions only.
-        let asked = self.topics.iter().flatten().filter(|_| access.version < 2);
-        let topics = asked.map(|topic| OffsetFetchResponseTopic {
+        // Version 1 has only per-partition errors.
+        let requested = self.topics.iter().flatten().filter(|_| access.version < 2);
+        let topics = requested.map(|topic| OffsetFetchResponseTopic {
             name: topic.name.clone(),
             partitions: topic
                 .partition_indexes
@@ -197,6 +197,6 @@ impl Guarded for OffsetFetchRequest {
                 .collect(),
         });
         let topics = topics.collect();
-        Verdict::Refused(OffsetFetchResponse { topics, error_code, ..Default::default() })
+        Verdict::Rejected(OffsetFetchResponse { topics, error_code, ..Default::default() })
     }
 }

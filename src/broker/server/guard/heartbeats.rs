@@ -40,12 +40,12 @@ const HIDDEN_TOPIC: &str =
 macro_rules! groups {
     ($(
         $feature:ident:
-        $heartbeat:ident => $answer:ident,
+        $heartbeat:ident => $response:ident,
         $describe:ident => $descriptions:ident of $described:ident with $($assignment:ident)+;
     )*) => { $(
-        /// Topics that a regular expression stands for are asked for where it is looked up.
+        /// Topics that a regular expression matches are authorized where it is looked up.
         impl Guarded for $heartbeat {
-            fn guard(&mut self, access: &Arc<Access>) -> Verdict<$answer> {
+            fn guard(&mut self, access: &Arc<Access>) -> Verdict<$response> {
                 let mut topics = self.subscribed_topic_names.iter().flatten();
                 let error_code = if access.image.features().level($feature) < 1 {
                     return Verdict::Pass;
@@ -56,7 +56,7 @@ macro_rules! groups {
                 } else {
                     return Verdict::Pass;
                 };
-                Verdict::Refused($answer { error_code, ..Default::default() })
+                Verdict::Rejected($response { error_code, ..Default::default() })
             }
         }
 
@@ -68,18 +68,18 @@ macro_rules! groups {
                 let denied =
                     take_denied(&mut self.group_ids, |id| access.group(Operation::Describe, id));
                 let access = Arc::clone(access);
-                Verdict::Partly(Box::new(move |answer: &mut $descriptions| {
-                    for group in &mut answer.groups {
+                Verdict::Partly(Box::new(move |response: &mut $descriptions| {
+                    for group in &mut response.groups {
                         shown(&access, &group.group_id, &mut group.authorized_operations);
-                        let sees_all = group.members.iter().all(|member| {
+                        let can_see_all = group.members.iter().all(|member| {
                             let assigned = [$(&member.$assignment),+].into_iter();
                             let assigned = assigned.flat_map(|all| &all.topic_partitions);
                             let mut topics = assigned
                                 .map(|t| &t.topic_name)
                                 .chain(&member.subscribed_topic_names);
-                            topics.all(|name| access.sees(ResourceKind::Topic, name))
+                            topics.all(|name| access.can_see(ResourceKind::Topic, name))
                         });
-                        if !sees_all {
+                        if !can_see_all {
                             *group = $described {
                                 error_code: TopicAuthorizationFailed,
                                 error_message: Some(HIDDEN_TOPIC.to_owned()),
@@ -88,7 +88,7 @@ macro_rules! groups {
                             };
                         }
                     }
-                    answer.groups.extend(denied.into_iter().map(|group_id| {
+                    response.groups.extend(denied.into_iter().map(|group_id| {
                         let error_code = GroupAuthorizationFailed;
                         $described { error_code, group_id, ..Default::default() }
                     }));
@@ -109,10 +109,10 @@ groups! {
             with assignment;
 }
 
-/// The handler asks itself whether topics that are missing may be made. A topology that names what no
-/// application may use is refused by it, too.
+/// The handler itself checks whether missing topics may be created. A topology that names what no
+/// application may use is rejected by it, too.
 impl Gated for StreamsGroupHeartbeatRequest {
-    fn refusal(&self, access: &Access) -> Option<StreamsGroupHeartbeatResponse> {
+    fn rejection(&self, access: &Access) -> Option<StreamsGroupHeartbeatResponse> {
         let topics = || self.topology.iter().flat_map(topics_of);
         let error_code = if access.image.features().level(STREAMS_VERSION) < 1 {
             return None;
@@ -140,7 +140,7 @@ impl Guarded for StreamsGroupTopologyDescriptionUpdateRequest {
             return Verdict::Pass;
         }
         let error_code = GroupAuthorizationFailed;
-        Verdict::Refused(StreamsGroupTopologyDescriptionUpdateResponse {
+        Verdict::Rejected(StreamsGroupTopologyDescriptionUpdateResponse {
             error_code,
             ..Default::default()
         })
@@ -154,8 +154,8 @@ impl Guarded for StreamsGroupDescribeRequest {
         }
         let denied = take_denied(&mut self.group_ids, |id| access.group(Operation::Describe, id));
         let access = Arc::clone(access);
-        Verdict::Partly(Box::new(move |answer: &mut StreamsGroupDescribeResponse| {
-            for group in &mut answer.groups {
+        Verdict::Partly(Box::new(move |response: &mut StreamsGroupDescribeResponse| {
+            for group in &mut response.groups {
                 shown(&access, &group.group_id, &mut group.authorized_operations);
                 let parts = group.topology.iter().flat_map(|t| t.subtopologies.iter().flatten());
                 let mut topics = parts.flat_map(|sub| {
@@ -164,7 +164,7 @@ impl Guarded for StreamsGroupDescribeRequest {
                     let named = sub.source_topics.iter().chain(&sub.repartition_sink_topics);
                     named.chain(inner.map(|topic| &topic.name))
                 });
-                if !topics.all(|name| access.sees(ResourceKind::Topic, name)) {
+                if !topics.all(|name| access.can_see(ResourceKind::Topic, name)) {
                     *group = StreamsGroupDescribed {
                         error_code: TopicAuthorizationFailed,
                         error_message: Some(HIDDEN_TOPIC.to_owned()),
@@ -173,13 +173,13 @@ impl Guarded for StreamsGroupDescribeRequest {
                     };
                 }
                 // It also names topics that are only written; Kafka shows those to everybody.
-                let is_hidden = |name: &String| !access.sees(ResourceKind::Topic, name);
+                let is_hidden = |name: &String| !access.can_see(ResourceKind::Topic, name);
                 if group.topology_description.iter().flat_map(topics_named).any(is_hidden) {
                     group.topology_description = None;
                     group.topology_description_status = NOT_TO_BE_HAD;
                 }
             }
-            answer.groups.extend(denied.into_iter().map(|group_id| {
+            response.groups.extend(denied.into_iter().map(|group_id| {
                 let error_code = GroupAuthorizationFailed;
                 StreamsGroupDescribed { error_code, group_id, ..Default::default() }
             }));

@@ -1,6 +1,6 @@
-//! What a caller may not do is taken out of their request before its handler sees it, and answered beside
+//! What a caller may not do is removed from the request before its handler runs, and reported with
 //! the rest (`KafkaApis`, `ControllerApis`, `AuthHelper`). Each request of the table of APIs has its
-//! [`Guarded`] or [`Gated`]: without one it does not compile. Handlers ask themselves where a request
+//! [`Guarded`] or [`Gated`]: without one it does not compile. Handlers check access if a request
 //! means things that it does not name: [`Caller::may`].
 
 mod cluster;
@@ -29,7 +29,7 @@ use crate::{
     },
     security::{
         audit,
-        authorizer::{Asker, Authorizer, Decision},
+        authorizer::{Authorizer, Decision, Requester},
         groups::Groups,
     },
     server::{
@@ -55,41 +55,41 @@ pub struct Access {
 pub(crate) enum Verdict<A> {
     /// All of it may be done.
     Pass,
-    /// Nothing of it; this answers it.
-    Refused(A),
-    /// What is left in it may be done; this completes the answer.
+    /// Nothing of it; this is the response.
+    Rejected(A),
+    /// What is left in it may be done; this completes the response.
     Partly(Box<dyn FnOnce(&mut A) + Send>),
 }
 
 impl<A> Verdict<A> {
-    /// The answer, where `handle` does what is left.
+    /// The response, where `handle` does what is left.
     pub(crate) fn settle(self, handle: impl FnOnce() -> A) -> A {
         match self {
-            Self::Refused(answer) => answer,
+            Self::Rejected(response) => response,
             other => {
-                let mut answer = handle();
-                other.complete(&mut answer);
-                answer
+                let mut response = handle();
+                other.complete(&mut response);
+                response
             }
         }
     }
 
-    /// Adds to the answer of a handler what was refused.
-    pub(crate) fn complete(self, answer: &mut A) {
+    /// Adds what was denied to a handler's response.
+    pub(crate) fn complete(self, response: &mut A) {
         if let Self::Partly(complete) = self {
-            complete(answer);
+            complete(response);
         }
     }
 }
 
-/// Asks what the caller may not do of `request`.
+/// Checks what the caller may not do of `request`.
 pub(crate) fn guard<R: Guarded>(request: &mut R, caller: &Caller) -> Verdict<R::Response> {
     caller.access.as_ref().map_or(Verdict::Pass, |access| request.guard(access))
 }
 
-/// The answer if the caller may do nothing of `request`.
-pub(crate) fn refusal<R: Gated>(request: &R, caller: &Caller) -> Option<R::Response> {
-    caller.access.as_ref().and_then(|access| request.refusal(access))
+/// The response if the caller may do nothing of `request`.
+pub(crate) fn rejection<R: Gated>(request: &R, caller: &Caller) -> Option<R::Response> {
+    caller.access.as_ref().and_then(|access| request.rejection(access))
 }
 
 /// A request that is looked through before its handler has it.
@@ -98,10 +98,10 @@ pub(crate) trait Guarded: Request {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<Self::Response>;
 }
 
-/// A request whose handler answers in pieces, and asks itself for what it is about.
+/// A request whose handler responds in pieces, and authorizes its resources itself.
 pub(crate) trait Gated: Request {
-    /// The answer if nothing of it may be done.
-    fn refusal(&self, access: &Access) -> Option<Self::Response>;
+    /// The response if nothing of it may be done.
+    fn rejection(&self, access: &Access) -> Option<Self::Response>;
 }
 
 impl Access {
@@ -123,12 +123,12 @@ impl Access {
         })
     }
 
-    const fn asker(&self) -> Asker<'_> {
-        Asker { principal: &self.principal, host: self.host }
+    const fn requester(&self) -> Requester<'_> {
+        Requester { principal: &self.principal, host: self.host }
     }
 
     fn decide(&self, operation: Operation, kind: ResourceKind, name: &str) -> Decision {
-        self.authorizer.decide(self.image.acls(), self.asker(), operation, kind, name)
+        self.authorizer.decide(self.image.acls(), self.requester(), operation, kind, name)
     }
 
     /// Those of the caller's token, if it has any.
@@ -158,25 +158,27 @@ impl Access {
         }
     }
 
-    /// Whether they may. A refusal goes to the audit log, with the rule that decided.
+    /// Whether they may. A denial goes to the audit log, with the ACL that decided.
     pub(crate) fn may(&self, operation: Operation, kind: ResourceKind, name: &str) -> bool {
         let decision = self.decide(operation, kind, name);
-        audit::log_decision(self.asker(), (operation, kind, name), &self.api, &decision);
+        audit::log_decision(self.requester(), (operation, kind, name), &self.api, &decision);
         decision.allowed
     }
 
     /// Whether they may, where a list is only to show what they see: nothing is logged.
-    pub(crate) fn sees(&self, kind: ResourceKind, name: &str) -> bool {
+    pub(crate) fn can_see(&self, kind: ResourceKind, name: &str) -> bool {
         self.decide(Operation::Describe, kind, name).allowed
     }
 
     /// Whether they see a topic by the rules of now. It may be kept: of the metadata it holds no more.
-    pub(super) fn sight(&self) -> impl Fn(&str) -> bool + Send + Sync + use<> {
+    pub(super) fn topic_filter(&self) -> impl Fn(&str) -> bool + Send + Sync + use<> {
         let (authorizer, acls) = (Arc::clone(&self.authorizer), self.image.acls().clone());
         let (principal, host) = (self.principal.clone(), self.host);
         move |name| {
-            let asker = Asker { principal: &principal, host };
-            authorizer.decide(&acls, asker, Operation::Describe, ResourceKind::Topic, name).allowed
+            let requester = Requester { principal: &principal, host };
+            authorizer
+                .decide(&acls, requester, Operation::Describe, ResourceKind::Topic, name)
+                .allowed
         }
     }
 
@@ -196,7 +198,7 @@ impl Access {
         self.may(operation, ResourceKind::Cluster, CLUSTER)
     }
 
-    /// Whether they may do it to all of the cluster, or to this topic; a refusal is about the topic.
+    /// Whether they may do it to all of the cluster, or to this topic; a denial is about the topic.
     fn cluster_or_topic(&self, operation: Operation, topic: &str) -> bool {
         self.decide(operation, ResourceKind::Cluster, CLUSTER).allowed
             || self.topic(operation, topic)
@@ -204,7 +206,7 @@ impl Access {
 
     /// Whether there can be a resource of `kind` that they may do it to.
     fn somewhere(&self, operation: Operation, kind: ResourceKind) -> bool {
-        self.authorizer.may_to_any(self.image.acls(), self.asker(), operation, kind)
+        self.authorizer.may_to_any(self.image.acls(), self.requester(), operation, kind)
     }
 
     /// What they may do to a resource, as bits by the number of the operation
@@ -216,8 +218,8 @@ impl Access {
             _ => allowed::CLUSTER,
         };
         let bit = |operation: &Operation| 1_i32 << operation.code();
-        let asked = Operation::ALL.iter().filter(|operation| all & bit(operation) != 0);
-        asked.filter(|o| self.decide(**o, kind, name).allowed).map(bit).sum()
+        let requested = Operation::ALL.iter().filter(|operation| all & bit(operation) != 0);
+        requested.filter(|o| self.decide(**o, kind, name).allowed).map(bit).sum()
     }
 }
 
@@ -228,8 +230,8 @@ impl Caller {
     }
 
     /// Whether a list shows them this topic.
-    pub(crate) fn sees_topic(&self, name: &str) -> bool {
-        self.access.as_ref().is_none_or(|access| access.sees(ResourceKind::Topic, name))
+    pub(crate) fn can_see_topic(&self, name: &str) -> bool {
+        self.access.as_ref().is_none_or(|access| access.can_see(ResourceKind::Topic, name))
     }
 
     /// Whether they may create this topic.
@@ -250,10 +252,10 @@ impl Caller {
         access.map_or(allowed::TOPIC, |access| access.operations(ResourceKind::Topic, name))
     }
 
-    /// What they may do to the cluster; nothing is told to who may not see it.
+    /// What they may do to the cluster; nothing is shown to those who may not see it.
     pub(crate) fn cluster_operations(&self) -> i32 {
         self.access.as_ref().map_or(allowed::CLUSTER, |access| {
-            match access.sees(ResourceKind::Cluster, CLUSTER) {
+            match access.can_see(ResourceKind::Cluster, CLUSTER) {
                 true => access.operations(ResourceKind::Cluster, CLUSTER),
                 false => 0,
             }
@@ -268,13 +270,13 @@ fn take_denied<T>(list: &mut Vec<T>, allowed: impl FnMut(&T) -> bool) -> Vec<T> 
     denied
 }
 
-/// Completes an answer with what was denied, if anything was.
+/// Completes a response with what was denied, if anything was.
 fn partly<A, T: Send + 'static>(
     denied: Vec<T>,
     complete: impl FnOnce(&mut A, Vec<T>) + Send + 'static,
 ) -> Verdict<A> {
     match denied.is_empty() {
         true => Verdict::Pass,
-        false => Verdict::Partly(Box::new(|answer| complete(answer, denied))),
+        false => Verdict::Partly(Box::new(|response| complete(response, denied))),
     }
 }

@@ -1,5 +1,5 @@
-//! Requests about records and their offsets. Those whose handlers answer in pieces ask for each topic
-//! there: Produce, Fetch, ListOffsets, DeleteRecords.
+//! Requests about records and their offsets. Handlers that respond in pieces authorize each topic
+//! themselves: Produce, Fetch, ListOffsets, DeleteRecords.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::{
 macro_rules! by_topic {
     ($($request:ident => $response:ident;)*) => { $(
         impl Gated for $request {
-            fn refusal(&self, _: &Access) -> Option<$response> {
+            fn rejection(&self, _: &Access) -> Option<$response> {
                 None
             }
         }
@@ -37,15 +37,15 @@ by_topic! {
 }
 
 impl Guarded for OffsetForLeaderEpochRequest {
-    /// Followers ask, and consumers that look whether the log was cut.
+    /// Followers send it, and consumers that check whether the log was truncated.
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<OffsetForLeaderEpochResponse> {
         let cluster = (Operation::ClusterAction, super::ResourceKind::Cluster, super::CLUSTER);
         if access.decide(cluster.0, cluster.1, cluster.2).allowed {
             return Verdict::Pass;
         }
         let denied = take_denied(&mut self.topics, |t| access.topic(Operation::Describe, &t.topic));
-        partly(denied, |answer: &mut OffsetForLeaderEpochResponse, denied| {
-            answer.topics.extend(denied.into_iter().map(|topic| {
+        partly(denied, |response: &mut OffsetForLeaderEpochResponse, denied| {
+            response.topics.extend(denied.into_iter().map(|topic| {
                 OffsetForLeaderTopicResult {
                     partitions: topic
                         .partitions
@@ -66,8 +66,8 @@ impl Guarded for OffsetForLeaderEpochRequest {
 impl Guarded for DescribeProducersRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<DescribeProducersResponse> {
         let denied = take_denied(&mut self.topics, |t| access.topic(Operation::Read, &t.name));
-        partly(denied, |answer: &mut DescribeProducersResponse, denied| {
-            answer.topics.extend(denied.into_iter().map(|topic| {
+        partly(denied, |response: &mut DescribeProducersResponse, denied| {
+            response.topics.extend(denied.into_iter().map(|topic| {
                 DescribeProducersTopicResult {
                     partitions: topic
                         .partition_indexes

@@ -1,4 +1,4 @@
-//! Share groups. Partitions of ShareFetch and ShareAcknowledge are asked for by their handler, which
+//! Share groups. ShareFetch and ShareAcknowledge partitions are authorized by their handler, which
 //! finds their names.
 
 use std::sync::Arc;
@@ -45,7 +45,7 @@ fn is_off(access: &Access) -> bool {
 macro_rules! of_members {
     ($($request:ident => $response:ident;)*) => { $(
         impl Gated for $request {
-            fn refusal(&self, access: &Access) -> Option<$response> {
+            fn rejection(&self, access: &Access) -> Option<$response> {
                 let group = self.group_id.as_deref().unwrap_or_default();
                 if is_off(access) || access.group(Operation::Read, group) {
                     return None;
@@ -76,10 +76,10 @@ impl Guarded for DescribeShareGroupOffsetsRequest {
             }));
         }
         let access = Arc::clone(access);
-        Verdict::Partly(Box::new(move |answer: &mut DescribeShareGroupOffsetsResponse| {
-            for (group, hidden) in answer.groups.iter_mut().zip(hidden) {
+        Verdict::Partly(Box::new(move |reply: &mut DescribeShareGroupOffsetsResponse| {
+            for (group, hidden) in reply.groups.iter_mut().zip(hidden) {
                 let Some(hidden) = hidden else {
-                    group.topics.retain(|t| access.sees(ResourceKind::Topic, &t.topic_name));
+                    group.topics.retain(|t| access.can_see(ResourceKind::Topic, &t.topic_name));
                     continue;
                 };
                 group.topics.extend(hidden.into_iter().map(|topic| {
@@ -96,7 +96,7 @@ impl Guarded for DescribeShareGroupOffsetsRequest {
                     }
                 }));
             }
-            answer.groups.extend(denied.into_iter().map(|group| {
+            reply.groups.extend(denied.into_iter().map(|group| {
                 DescribeShareGroupOffsetsResponseGroup {
                     group_id: group.group_id,
                     error_code: GroupAuthorizationFailed,
@@ -114,15 +114,15 @@ impl Guarded for AlterShareGroupOffsetsRequest {
         }
         if !access.group(Operation::Read, &self.group_id) {
             let error_code = GroupAuthorizationFailed;
-            return Verdict::Refused(AlterShareGroupOffsetsResponse {
+            return Verdict::Rejected(AlterShareGroupOffsetsResponse {
                 error_code,
                 ..Default::default()
             });
         }
         let denied =
             take_denied(&mut self.topics, |t| access.topic(Operation::Read, &t.topic_name));
-        partly(denied, |answer: &mut AlterShareGroupOffsetsResponse, denied| {
-            answer.responses.extend(denied.into_iter().map(|topic| {
+        partly(denied, |reply: &mut AlterShareGroupOffsetsResponse, denied| {
+            reply.responses.extend(denied.into_iter().map(|topic| {
                 let refused =
                     topic.partitions.iter().map(|p| AlterShareGroupOffsetsResponsePartition {
                         partition_index: p.partition_index,
@@ -146,15 +146,15 @@ impl Guarded for DeleteShareGroupOffsetsRequest {
         }
         if !access.group(Operation::Delete, &self.group_id) {
             let error_code = GroupAuthorizationFailed;
-            return Verdict::Refused(DeleteShareGroupOffsetsResponse {
+            return Verdict::Rejected(DeleteShareGroupOffsetsResponse {
                 error_code,
                 ..Default::default()
             });
         }
         let denied =
             take_denied(&mut self.topics, |t| access.topic(Operation::Read, &t.topic_name));
-        partly(denied, |answer: &mut DeleteShareGroupOffsetsResponse, denied| {
-            answer.responses.extend(denied.into_iter().map(|topic| {
+        partly(denied, |reply: &mut DeleteShareGroupOffsetsResponse, denied| {
+            reply.responses.extend(denied.into_iter().map(|topic| {
                 DeleteShareGroupOffsetsResponseTopic {
                     topic_name: topic.topic_name,
                     error_code: TopicAuthorizationFailed,
@@ -165,7 +165,7 @@ impl Guarded for DeleteShareGroupOffsetsRequest {
     }
 }
 
-/// What share coordinators are asked: by brokers alone.
+/// Requests to share coordinators: from brokers alone.
 macro_rules! of_brokers {
     ($($request:ident => $response:ident, $topic:ident, $partition:ident;)*) => { $(
         impl Guarded for $request {
@@ -185,7 +185,7 @@ macro_rules! of_brokers {
                         })
                         .collect(),
                 });
-                Verdict::Refused($response { results: results.collect() })
+                Verdict::Rejected($response { results: results.collect() })
             }
         }
     )* };

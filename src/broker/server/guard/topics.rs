@@ -1,4 +1,4 @@
-//! Requests that make, change and end topics. Metadata and DescribeTopicPartitions ask where they list.
+//! Creating, altering and deleting topics. Metadata and DescribeTopicPartitions authorize inline.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::{
 };
 
 impl Gated for MetadataRequest {
-    fn refusal(&self, _: &Access) -> Option<MetadataResponse> {
+    fn rejection(&self, _: &Access) -> Option<MetadataResponse> {
         None
     }
 }
@@ -49,20 +49,20 @@ impl Guarded for CreateTopicsRequest {
         let copies = copies.into_iter().map(|topic| (topic, mirror::DENIED));
         let reserved = copies.chain(protected.into_iter().map(|t| (t, super::registry::DENIED)));
         let access = Arc::clone(access);
-        Verdict::Partly(Box::new(move |answer: &mut CreateTopicsResponse| {
-            let made = answer.topics.iter_mut().filter(|t| t.error_code == ErrorCode::None);
+        Verdict::Partly(Box::new(move |response: &mut CreateTopicsResponse| {
+            let made = response.topics.iter_mut().filter(|t| t.error_code == ErrorCode::None);
             for topic in made.filter(|t| !access.topic(Operation::DescribeConfigs, &t.name)) {
                 topic.topic_config_error_code = TopicAuthorizationFailed;
                 (topic.num_partitions, topic.replication_factor) = (-1, -1);
                 topic.configs = topic.configs.as_ref().map(|_| Vec::new());
             }
-            answer.topics.extend(reserved.map(|(topic, why)| CreatableTopicResult {
+            response.topics.extend(reserved.map(|(topic, why)| CreatableTopicResult {
                 name: topic.name,
                 error_code: ErrorCode::ClusterAuthorizationFailed,
                 error_message: Some(why.to_owned()),
                 ..Default::default()
             }));
-            answer.topics.extend(denied.into_iter().map(|topic| CreatableTopicResult {
+            response.topics.extend(denied.into_iter().map(|topic| CreatableTopicResult {
                 name: topic.name,
                 error_code: TopicAuthorizationFailed,
                 error_message: Some("Authorization failed.".to_owned()),
@@ -75,8 +75,8 @@ impl Guarded for CreateTopicsRequest {
 impl Guarded for CreatePartitionsRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<CreatePartitionsResponse> {
         let denied = take_denied(&mut self.topics, |t| access.topic(Operation::Alter, &t.name));
-        partly(denied, |answer: &mut CreatePartitionsResponse, denied| {
-            answer.results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
+        partly(denied, |response: &mut CreatePartitionsResponse, denied| {
+            response.results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
                 name: topic.name,
                 error_code: TopicAuthorizationFailed,
                 error_message: None,
@@ -86,7 +86,7 @@ impl Guarded for CreatePartitionsRequest {
 }
 
 impl Guarded for DeleteTopicsRequest {
-    /// The handler asks for topics that are named by their ids: it may have to wait until it knows them.
+    /// The handler authorizes topics that are named by id: it may have to wait until it knows them.
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<DeleteTopicsResponse> {
         let may = |name: &str| access.cluster_or_topic(Operation::Delete, name);
         let old = take_denied(&mut self.topic_names, |name| may(name));
@@ -95,7 +95,7 @@ impl Guarded for DeleteTopicsRequest {
         denied.extend(new.into_iter().map(|topic| (topic.name, topic.topic_id)));
         // Describe is enough to learn that a topic does not exist.
         let is_absent = |name: &str| {
-            access.sees(ResourceKind::Topic, name) && access.image.topics().id_of(name).is_none()
+            access.can_see(ResourceKind::Topic, name) && access.image.topics().id_of(name).is_none()
         };
         let denied = denied.into_iter().map(|(name, topic_id)| {
             let error_code = match name.as_deref().is_some_and(is_absent) {
@@ -104,8 +104,8 @@ impl Guarded for DeleteTopicsRequest {
             };
             DeletableTopicResult { name, topic_id, error_code, ..Default::default() }
         });
-        partly(denied.collect(), |answer: &mut DeleteTopicsResponse, denied| {
-            answer.responses.extend(denied);
+        partly(denied.collect(), |response: &mut DeleteTopicsResponse, denied| {
+            response.responses.extend(denied);
         })
     }
 }

@@ -25,14 +25,14 @@ use crate::{
     },
 };
 
-/// Up to this version clients ask for themselves; from the next one brokers ask for them.
+/// Up to this version clients send it themselves; from the next one brokers do it for them.
 const ADD_CLIENT_VERSION_MAX: i16 = 3;
 
 impl Guarded for InitProducerIdRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<InitProducerIdResponse> {
         let refused = |error_code| {
             let producer_epoch = -1;
-            Verdict::Refused(InitProducerIdResponse {
+            Verdict::Rejected(InitProducerIdResponse {
                 error_code,
                 producer_epoch,
                 ..Default::default()
@@ -75,7 +75,7 @@ impl Guarded for AddPartitionsToTxnRequest {
                 return Verdict::Pass;
             }
             let error_code = ClusterAuthorizationFailed;
-            return Verdict::Refused(AddPartitionsToTxnResponse {
+            return Verdict::Rejected(AddPartitionsToTxnResponse {
                 error_code,
                 ..Default::default()
             });
@@ -99,7 +99,7 @@ impl Guarded for AddPartitionsToTxnRequest {
         } else {
             not_added(topics, |_, _| TransactionalIdAuthorizationFailed)
         };
-        Verdict::Refused(AddPartitionsToTxnResponse {
+        Verdict::Rejected(AddPartitionsToTxnResponse {
             results_by_topic_v3_and_below: results,
             ..Default::default()
         })
@@ -115,7 +115,7 @@ impl Guarded for AddOffsetsToTxnRequest {
         } else {
             return Verdict::Pass;
         };
-        Verdict::Refused(AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code })
+        Verdict::Rejected(AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code })
     }
 }
 
@@ -125,7 +125,7 @@ impl Guarded for EndTxnRequest {
             return Verdict::Pass;
         }
         let error_code = TransactionalIdAuthorizationFailed;
-        Verdict::Refused(EndTxnResponse { error_code, ..Default::default() })
+        Verdict::Rejected(EndTxnResponse { error_code, ..Default::default() })
     }
 }
 
@@ -150,12 +150,12 @@ impl Guarded for WriteTxnMarkersRequest {
                 })
                 .collect(),
         });
-        Verdict::Refused(WriteTxnMarkersResponse { markers: markers.collect() })
+        Verdict::Rejected(WriteTxnMarkersResponse { markers: markers.collect() })
     }
 }
 
 impl Gated for TxnOffsetCommitRequest {
-    fn refusal(&self, access: &Access) -> Option<TxnOffsetCommitResponse> {
+    fn rejection(&self, access: &Access) -> Option<TxnOffsetCommitResponse> {
         let error_code = if !access.txn(Operation::Write, &self.transactional_id) {
             TransactionalIdAuthorizationFailed
         } else if !access.group(Operation::Read, &self.group_id) {
@@ -184,11 +184,11 @@ impl Guarded for DescribeTransactionsRequest {
         let denied =
             take_denied(&mut self.transactional_ids, |id| access.txn(Operation::Describe, id));
         let access = Arc::clone(access);
-        Verdict::Partly(Box::new(move |answer: &mut DescribeTransactionsResponse| {
-            for found in &mut answer.transaction_states {
-                found.topics.retain(|topic| access.sees(ResourceKind::Topic, &topic.topic));
+        Verdict::Partly(Box::new(move |response: &mut DescribeTransactionsResponse| {
+            for found in &mut response.transaction_states {
+                found.topics.retain(|topic| access.can_see(ResourceKind::Topic, &topic.topic));
             }
-            answer.transaction_states.extend(denied.into_iter().map(|id| {
+            response.transaction_states.extend(denied.into_iter().map(|id| {
                 let error_code = TransactionalIdAuthorizationFailed;
                 DescribedTransactionState { error_code, transactional_id: id, ..Default::default() }
             }));
@@ -200,9 +200,9 @@ impl Guarded for ListTransactionsRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<ListTransactionsResponse> {
         let access = Arc::clone(access);
         let all = vec![()];
-        partly(all, move |answer: &mut ListTransactionsResponse, _| {
+        partly(all, move |response: &mut ListTransactionsResponse, _| {
             let kind = ResourceKind::TransactionalId;
-            answer.transaction_states.retain(|txn| access.sees(kind, &txn.transactional_id));
+            response.transaction_states.retain(|txn| access.can_see(kind, &txn.transactional_id));
         })
     }
 }

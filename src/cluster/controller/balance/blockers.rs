@@ -3,15 +3,15 @@
 
 use super::{
     capacity::{Arrival, FULL, ROOMY},
-    model::Hold,
+    model::MoveBlocker,
     moves::{FREED_AFTER_MS, receivers},
     planner::{Obstacle, Plan},
 };
 use crate::{
     base::{Mono, NodeId, Uuid},
     controller::{
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{PartitionRegistration, reverts::is_reverting},
 };
@@ -25,7 +25,7 @@ const FETCH_BYTES: u64 = 10 << 20;
 
 #[derive(Debug, Clone)]
 pub(super) struct Blocker {
-    /// The brokers whose decommission it holds back; empty for all.
+    /// The brokers whose decommission it blocks; empty for all.
     nodes: Vec<NodeId>,
     pub(super) text: String,
 }
@@ -56,7 +56,7 @@ pub(super) struct Reverted {
     blocker: Blocker,
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn partition_name(&self, (topic, partition): PartitionKey) -> String {
         let name = self.image().topics().by_id(topic).map_or("", |topic| &topic.name);
         format!("{name}-{partition}")
@@ -68,21 +68,23 @@ impl Turn<'_> {
         found.map_or_else(|| dir.to_string(), |usage| usage.path.clone())
     }
 
-    fn hold_text(&self, key: PartitionKey, hold: Hold) -> String {
+    fn move_blocker_text(&self, key: PartitionKey, move_blocker: MoveBlocker) -> String {
         let name = self.partition_name(key);
         let p = self.image().topics().partition(key.0, key.1);
-        match hold {
-            Hold::Busy if p.is_some_and(|p| is_reverting(p)) => format!(
+        match move_blocker {
+            MoveBlocker::Busy if p.is_some_and(|p| is_reverting(p)) => format!(
                 "the cancelled reassignment of {name} keeps its new replicas until the original \
                  ones are in sync and read back: start their brokers, or reassign the partition \
                  to running ones"
             ),
-            Hold::Busy => format!("{name} is in a manual reassignment: wait for it, or cancel it"),
-            Hold::NoLeader => format!(
+            MoveBlocker::Busy => {
+                format!("{name} is in a manual reassignment: wait for it, or cancel it")
+            }
+            MoveBlocker::NoLeader => format!(
                 "{name} has no leader to copy from: start its in-sync replicas, run an unclean \
                  election, or delete the topic"
             ),
-            Hold::Corrupt => format!(
+            MoveBlocker::Corrupt => format!(
                 "{name} cannot be copied: its leader's log is corrupt. If no replica can repair it \
                  (`vltava doctor`), give up the corrupt range with `vltava scrub --skip`"
             ),
@@ -107,7 +109,9 @@ impl Turn<'_> {
                     self.partition_name(key)
                 ),
             ),
-            Obstacle::Held(key, broker, hold) => (broker, self.hold_text(key, hold)),
+            Obstacle::Blocked(key, broker, move_blocker) => {
+                (broker, self.move_blocker_text(key, move_blocker))
+            }
             Obstacle::StaysOffline(key, broker) => (
                 broker,
                 format!(
@@ -181,7 +185,7 @@ impl Turn<'_> {
                 capacity.disk(*broker, *dir).is_some_and(|disk| disk.overflows(0, FULL))
             });
             let text = if m.directory.is_none() && self.has_corrupt_leader(*key, p) {
-                self.hold_text(*key, Hold::Corrupt)
+                self.move_blocker_text(*key, MoveBlocker::Corrupt)
             } else if let Some(broker) = self.awaited_replicas(*key).first() {
                 format!(
                     "the move of {} would leave fewer than min.insync.replicas replicas in sync, \

@@ -28,8 +28,8 @@ use super::{
 use crate::{
     base::{NodeId, Uuid},
     controller::{
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{BrokerRegistration, management::Goal, reverts::is_reverting},
     pb::controller as pb,
@@ -138,7 +138,7 @@ fn is_shared(a: &pb::DirUsage, b: &pb::DirUsage) -> bool {
         && (a.file_system != 0 || (a.total_bytes, a.free_bytes) == (b.total_bytes, b.free_bytes))
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// `broker` with its directories and disks as it last reported them, and no replicas.
     fn storage_of(&self, broker: &BrokerRegistration) -> Broker {
         let usage = &self.balancer.usage;

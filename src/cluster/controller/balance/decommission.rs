@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use super::{
-    model::{Hold, State},
+    model::{MoveBlocker, State},
     planner::{self, Obstacle, Scope},
 };
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
-    controller::{command::Refusal, index::is_reassigning, turn::Turn},
+    controller::{command::ApiError, context::CommandContext, index::is_reassigning},
     metadata::{
         Record,
         features::METADATA_VERSION_UNREGISTER,
@@ -22,7 +22,7 @@ const NAMED_MAX: usize = 5;
 
 /// A voter, as the quorum's leader sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct VoterState {
+pub(crate) struct VoterState {
     /// Its node id.
     pub id: NodeId,
     /// Whether it has responded lately.
@@ -31,7 +31,7 @@ pub struct VoterState {
 
 /// The voters of the quorum.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Voters {
+pub(crate) struct Voters {
     /// All of them.
     pub all: Vec<VoterState>,
     /// Whether one can be removed (`kraft.version` 1).
@@ -67,17 +67,17 @@ impl Voters {
     }
 }
 
-fn rejected(node: NodeId, why: &str) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, format!("Cannot decommission node {node}: {why}."))
+fn rejected(node: NodeId, why: &str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, format!("Cannot decommission node {node}: {why}."))
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn begin_decommission(
         &mut self,
         node: NodeId,
         throttle: u64,
         allow_fewer_racks: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let (image, brokers) = (self.image(), self.image().brokers());
         match image.management().decommission(node) {
             Some(known) if known.is_done || throttle == 0 => return Ok(()),
@@ -105,7 +105,7 @@ impl Turn<'_> {
 
     /// Rejects a new decommission that would leave replicas of deleted topics behind. Nothing moves
     /// those, or reads back the ones that remain. ACLs may hide their names from the caller.
-    pub(super) fn check_deleted_topics(&self, node: NodeId) -> Result<(), Refusal> {
+    pub(super) fn check_deleted_topics(&self, node: NodeId) -> Result<(), ApiError> {
         let management = self.image().management();
         let deleted = management.deleted().values();
         let count =
@@ -163,7 +163,7 @@ impl Turn<'_> {
         });
         let narrowed = narrowed.filter(|_| !allow_fewer_racks).map(|p| self.partition_name(p.key));
         // Whatever holds these back may pass, but not the lack of a place to go.
-        model.partitions.iter_mut().for_each(|p| p.hold = None);
+        model.partitions.iter_mut().for_each(|p| p.move_blocker = None);
         let plan = planner::plan(model, Scope::Evacuate);
         let blocker = plan.obstacles.first().map(|obstacle| self.obstacle_blocker(*obstacle).text);
         if let Some(why) = blocker.or(stranded) {
@@ -193,10 +193,10 @@ impl Turn<'_> {
         ))
     }
 
-    pub(super) fn cancel_decommission(&mut self, node: NodeId) -> Result<(), Refusal> {
+    pub(super) fn cancel_decommission(&mut self, node: NodeId) -> Result<(), ApiError> {
         if self.image().management().decommission(node).is_none() {
             let text = format!("Node {node} is not being decommissioned.");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         self.draft.push(ManagementRecord::Decommission(node, None).into());
         self.balancer.plan_again(self.now.mono);
@@ -242,14 +242,14 @@ impl Turn<'_> {
         let keys = self.index.leaderless().iter().chain(self.index.reassigning());
         let stuck = keys.filter_map(|key| {
             let p = image.topics().partition(key.0, key.1).filter(|p| p.has_replica(node))?;
-            let hold = if p.leader.is_none() {
-                Hold::NoLeader
+            let move_blocker = if p.leader.is_none() {
+                MoveBlocker::NoLeader
             } else if is_reassigning(p) && !moves.contains_key(key) {
-                Hold::Busy
+                MoveBlocker::Busy
             } else {
                 return None;
             };
-            Some(self.obstacle_blocker(Obstacle::Held(*key, node, hold)).text)
+            Some(self.obstacle_blocker(Obstacle::Blocked(*key, node, move_blocker)).text)
         });
         let stuck: Vec<_> = stuck.take(NAMED_MAX).filter(|why| !blockers.contains(why)).collect();
         blockers.extend(stuck);
@@ -295,7 +295,7 @@ impl Turn<'_> {
         &mut self,
         node: NodeId,
         log_dirs: &[Uuid],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(done) = self.image().management().decommission(node).filter(|d| d.is_done) else {
             return Ok(());
         };
@@ -304,7 +304,7 @@ impl Turn<'_> {
                 "Node {node} was decommissioned: stop it. To let it join again, run `vltava \
                  decommission --cancel {node}`."
             );
-            return Err(Refusal::new(ErrorCode::InvalidRegistration, text));
+            return Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         }
         self.draft.push(ManagementRecord::Decommission(node, None).into());
         Ok(())

@@ -11,19 +11,19 @@ use std::{
 
 use super::{
     capacity::{ROOMY, footprint},
-    model::{Hold, Place, State},
+    model::{MoveBlocker, Place, State},
     placement::Placement,
     planner::{Change, Step},
 };
 use crate::{
     base::{ErrorCode, Uuid},
-    controller::{command::Refusal, turn::Turn},
+    controller::{command::ApiError, context::CommandContext},
     metadata::{PartitionRegistration, management::Goal},
     pb::controller as pb,
 };
 
-fn refused(text: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidReplicationFactor, text)
+fn refused(text: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidReplicationFactor, text)
 }
 
 /// The places of partition `at` with `factor` replicas. They span as many racks as they can.
@@ -80,13 +80,13 @@ fn resize(
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn change_factor(
         &mut self,
         names: &str,
         factor: i32,
         only_checks: bool,
-    ) -> Result<pb::ManageReply, Refusal> {
+    ) -> Result<pb::ManageReply, ApiError> {
         let factor =
             usize::try_from(factor).ok().filter(|factor| *factor > 0).ok_or_else(|| {
                 refused(format!("The replication factor {factor} must be at least 1."))
@@ -94,7 +94,7 @@ impl Turn<'_> {
         let mut topics = BTreeMap::new();
         for name in names.split(',') {
             let unknown = || {
-                Refusal::new(
+                ApiError::new(
                     ErrorCode::UnknownTopicOrPartition,
                     format!("The topic '{name}' does not exist."),
                 )
@@ -108,7 +108,7 @@ impl Turn<'_> {
         let (mut cluster, mut steps, mut moves_left) =
             (Placement::new(self.model(&states)), VecDeque::new(), 0);
         for at in 0..cluster.model.partitions.len() {
-            let super::model::Partition { key, hold, bytes, .. } = *cluster.partition(at);
+            let super::model::Partition { key, move_blocker, bytes, .. } = *cluster.partition(at);
             let Some((name, p)) =
                 topics.get(&key.0).zip(self.image().topics().partition(key.0, key.1))
             else {
@@ -120,10 +120,10 @@ impl Turn<'_> {
                 continue;
             }
             moves_left += 1;
-            let places = match hold {
-                Some(Hold::Busy) => continue,
-                Some(Hold::NoLeader) => Err("it has no leader".to_owned()),
-                Some(Hold::Corrupt) => {
+            let places = match move_blocker {
+                Some(MoveBlocker::Busy) => continue,
+                Some(MoveBlocker::NoLeader) => Err("it has no leader".to_owned()),
+                Some(MoveBlocker::Corrupt) => {
                     Err("its leader's log is corrupt: run vltava scrub".to_owned())
                 }
                 None => resize(&mut cluster, at, p, factor),

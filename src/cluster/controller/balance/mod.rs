@@ -1,6 +1,6 @@
 //! The balancer and decommissions. `usage` keeps what brokers report of their disks, `model` joins
 //! it with the image, `planner` decides on moves, `moves` makes them a few at a time, `capacity`
-//! keeps them within the disks, `blockers` says what holds them back, and `requests` answers
+//! keeps them within the disks, `blockers` says what blocks them, and `requests` serves
 //! operators. Only started moves are in the metadata: a new controller plans the rest again.
 //!
 //! # Balancing and decommissions
@@ -47,14 +47,14 @@ mod usage;
 
 use std::collections::{BTreeMap, VecDeque};
 
-pub use self::decommission::{VoterState, Voters};
+pub(crate) use self::decommission::{VoterState, Voters};
 use self::{
     blockers::{Blocker, Reverted},
     model::State,
     planner::Step,
     usage::Usage,
 };
-use super::{command::Refusal, index::PartitionKey, turn::Turn};
+use super::{command::ApiError, context::CommandContext, index::PartitionKey};
 use crate::{
     base::{Mono, NodeId, Uuid},
     metadata::{
@@ -206,13 +206,13 @@ impl Balancer {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn policy(&self) -> Policy {
         self.policy.under(self.image())
     }
 
     /// Writes records of [`RECORDS_VERSION_MANAGEMENT`], all or none.
-    pub(super) fn write_managed(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+    pub(super) fn write_managed(&mut self, records: Vec<Record>) -> Result<(), ApiError> {
         let what = "The balancer, decommissions and undelete";
         self.write_gated(RECORDS_VERSION_MANAGEMENT, what, records)
     }

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{capacity::Disk, sizes::Swing};
+use super::{capacity::Disk, sizes::SizeVariation};
 use crate::{
     base::{NodeId, Uuid},
     controller::{
         brokers::reports::Fitness,
+        context::CommandContext,
         index::{PartitionKey, is_reassigning},
-        turn::Turn,
     },
     metadata::{BrokerRegistration, PartitionRegistration},
 };
@@ -45,7 +45,7 @@ pub(super) struct Dir {
     pub(super) disk: usize,
     /// Of the replicas here.
     pub(super) bytes: u64,
-    pub(super) swing: Swing,
+    pub(super) variation: SizeVariation,
     pub(super) replicas: u64,
     pub(super) is_cordoned: bool,
     /// A broker does not report a directory that is stalled.
@@ -98,7 +98,7 @@ impl Broker {
 pub(super) struct Load {
     pub(super) replicas: u64,
     pub(super) bytes: u64,
-    pub(super) swing: Swing,
+    pub(super) variation: SizeVariation,
     pub(super) leaders: u64,
     pub(super) traffic: u64,
 }
@@ -112,7 +112,7 @@ pub(super) struct Place {
 
 /// Why a partition cannot move now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum MoveBlocker {
     /// It is being moved.
     Busy,
     NoLeader,
@@ -126,9 +126,9 @@ pub(super) struct Partition {
     /// The preferred leader first.
     pub(super) places: Vec<Place>,
     pub(super) bytes: u64,
-    pub(super) swing: Swing,
+    pub(super) variation: SizeVariation,
     pub(super) traffic: u64,
-    pub(super) hold: Option<Hold>,
+    pub(super) move_blocker: Option<MoveBlocker>,
 }
 
 impl Partition {
@@ -137,7 +137,7 @@ impl Partition {
     }
 
     pub(super) const fn is_movable(&self) -> bool {
-        self.hold.is_none()
+        self.move_blocker.is_none()
     }
 }
 
@@ -171,14 +171,14 @@ impl Model {
         for (at, place) in p.places.iter().enumerate() {
             let Broker { load, dirs, .. } = &mut self.brokers[place.broker];
             (load.replicas, load.bytes) = (apply(load.replicas, 1), apply(load.bytes, p.bytes));
-            load.swing = load.swing.combine(p.swing, apply);
+            load.variation = load.variation.combine(p.variation, apply);
             if at == 0 {
                 load.leaders = apply(load.leaders, 1);
                 load.traffic = apply(load.traffic, p.traffic);
             }
             if let Some(dir) = place.dir.map(|dir| &mut dirs[dir]) {
                 (dir.replicas, dir.bytes) = (apply(dir.replicas, 1), apply(dir.bytes, p.bytes));
-                dir.swing = dir.swing.combine(p.swing, apply);
+                dir.variation = dir.variation.combine(p.variation, apply);
             }
         }
     }
@@ -201,7 +201,7 @@ impl Model {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// The state of each registered broker.
     pub(super) fn broker_states(&mut self) -> Vec<(NodeId, State)> {
         let (policy, now) = (self.policy(), self.now.mono);
@@ -232,13 +232,13 @@ impl Turn<'_> {
         replica.is_some_and(|(broker, dir)| !broker.has_online_dir(dir))
     }
 
-    fn hold_of(&self, key: PartitionKey, p: &PartitionRegistration) -> Option<Hold> {
+    fn move_blocker_of(&self, key: PartitionKey, p: &PartitionRegistration) -> Option<MoveBlocker> {
         if p.leader.is_none() {
-            Some(Hold::NoLeader)
+            Some(MoveBlocker::NoLeader)
         } else if is_reassigning(p) || self.image().management().moves().contains_key(&key) {
-            Some(Hold::Busy)
+            Some(MoveBlocker::Busy)
         } else {
-            self.has_corrupt_leader(key, p).then_some(Hold::Corrupt)
+            self.has_corrupt_leader(key, p).then_some(MoveBlocker::Corrupt)
         }
     }
 
@@ -275,9 +275,9 @@ impl Turn<'_> {
                     key,
                     places,
                     bytes: size.bytes,
-                    swing: size.swing(self.now.mono),
+                    variation: size.variation(self.now.mono),
                     traffic: size.bytes_per_second,
-                    hold: self.hold_of(key, p),
+                    move_blocker: self.move_blocker_of(key, p),
                 });
             }
         }

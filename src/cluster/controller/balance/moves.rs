@@ -22,9 +22,9 @@ use crate::{
     base::{ErrorCode, Mono, NodeId, limits::suspicion_slack},
     controller::{
         backlog::Task,
-        command::Refusal,
+        command::ApiError,
+        context::CommandContext,
         index::{PartitionKey, is_reassigning},
-        turn::Turn,
     },
     metadata::{
         PartitionRegistration,
@@ -77,7 +77,7 @@ fn state_of(states: &[(NodeId, State)], id: NodeId) -> State {
     states.iter().find(|(other, _)| *other == id).map_or(State::Dead, |(_, state)| *state)
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn balance_if_due(&mut self) {
         let now = self.now.mono;
         if now < self.balancer.next_tick {
@@ -116,18 +116,18 @@ impl Turn<'_> {
         self.image().management().run().is_some() || self.policy().is_auto
     }
 
-    /// Whether an operator has asked for moves.
+    /// Whether an operator has requested moves.
     fn is_awaited(&self) -> bool {
         let management = self.image().management();
         management.run().is_some() || management.leaving().next().is_some()
     }
 
-    /// The highest rate that an operator has asked for, else the configured one.
+    /// The highest rate that an operator has requested, else the configured one.
     pub(super) fn throttle(&self) -> u64 {
         let management = self.image().management();
         let removals = management.decommissions().filter(|(_, d)| !d.is_done);
-        let asked = removals.map(|(_, d)| d.throttle).chain(management.run()).max();
-        asked.filter(|rate| *rate > 0).unwrap_or_else(|| self.policy().throttle)
+        let requested = removals.map(|(_, d)| d.throttle).chain(management.run()).max();
+        requested.filter(|rate| *rate > 0).unwrap_or_else(|| self.policy().throttle)
     }
 
     /// Ends the moves that are complete, stalled or no longer wanted. Returns what the others
@@ -222,9 +222,9 @@ impl Turn<'_> {
     }
 
     /// The tools send a request again that is rejected here.
-    pub(super) fn require_reports(&self, states: &[(NodeId, State)]) -> Result<(), Refusal> {
+    pub(super) fn require_reports(&self, states: &[(NodeId, State)]) -> Result<(), ApiError> {
         self.unreported(states).map_or(Ok(()), |why| {
-            Err(Refusal::new(ErrorCode::BrokerNotAvailable, format!("No plan yet: {why}.")))
+            Err(ApiError::new(ErrorCode::BrokerNotAvailable, format!("No plan yet: {why}.")))
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     capacity::footprint,
-    model::{Hold, Load, Model, Partition, Place, State},
+    model::{Load, Model, MoveBlocker, Partition, Place, State},
 };
 use crate::metadata::management::Goal;
 
@@ -161,7 +161,7 @@ impl Placement {
     /// Keeps the rest of the plan from changing partition `at`.
     pub(super) fn pin(&mut self, at: usize) {
         let p = &mut self.model.partitions[at];
-        p.hold = Some(Hold::Busy);
+        p.move_blocker = Some(MoveBlocker::Busy);
         for place in &p.places {
             self.by_size[place.broker].remove(&(p.bytes, shuffle(at), at));
         }

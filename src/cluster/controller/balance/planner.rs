@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use super::{
     capacity::{FULL, ROOMY, UNBOUNDED},
-    model::{Hold, Load, Model, OfflineReplica, Place, State},
+    model::{Load, Model, MoveBlocker, OfflineReplica, Place, State},
     placement::Placement,
-    sizes::Swing,
+    sizes::SizeVariation,
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -79,7 +79,7 @@ pub(super) enum Obstacle {
     /// No disk has space for this replica.
     NoSpace(PartitionKey, NodeId),
     /// This replica should be replaced, but its partition cannot move.
-    Held(PartitionKey, NodeId, Hold),
+    Blocked(PartitionKey, NodeId, MoveBlocker),
     /// No directory can take this replica, whose own has failed.
     StaysOffline(PartitionKey, NodeId),
     /// This directory stays over [`FULL`].
@@ -161,7 +161,7 @@ pub(super) fn plan(mut model: Model, scope: Scope) -> Plan {
 
 impl Scope {
     /// The part of the `gap` between a fuller and an emptier place that is worth closing.
-    fn lasting(self, gap: u64, fuller: Swing, emptier: Swing) -> u64 {
+    fn lasting(self, gap: u64, fuller: SizeVariation, emptier: SizeVariation) -> u64 {
         match self {
             Self::Auto => gap.saturating_sub(fuller.down).saturating_sub(emptier.up),
             Self::Evacuate | Self::Drain | Self::Run => gap,
@@ -204,10 +204,15 @@ impl Planner {
     fn evacuate(&mut self, leaves: impl Fn(State) -> bool) {
         let Model { brokers, partitions, .. } = &self.cluster.model;
         for p in partitions {
-            let Some(hold) = p.hold.filter(|hold| *hold != Hold::Busy) else { continue };
+            let Some(move_blocker) =
+                p.move_blocker.filter(|move_blocker| *move_blocker != MoveBlocker::Busy)
+            else {
+                continue;
+            };
             let held = p.places.iter().map(|place| &brokers[place.broker]);
             let held = held.filter(|broker| leaves(broker.state));
-            self.obstacles.extend(held.map(|broker| Obstacle::Held(p.key, broker.id, hold)));
+            self.obstacles
+                .extend(held.map(|broker| Obstacle::Blocked(p.key, broker.id, move_blocker)));
         }
         let brokers = brokers.iter().enumerate();
         let leaving = brokers.filter(|(_, b)| leaves(b.state)).map(|(from, _)| from);
@@ -239,9 +244,11 @@ impl Planner {
             let has_space = |to| cluster.dir_for(to, p.bytes, FULL).is_some();
             let elsewhere =
                 || self.best_target(at, from, |to| p.place_on(to).is_none() && has_space(to));
-            match (p.hold, Some(from).filter(|from| has_space(*from)).or_else(elsewhere)) {
-                (Some(Hold::Busy), _) => {}
-                (Some(hold), _) => self.obstacles.push(Obstacle::Held(key, id, hold)),
+            match (p.move_blocker, Some(from).filter(|from| has_space(*from)).or_else(elsewhere)) {
+                (Some(MoveBlocker::Busy), _) => {}
+                (Some(move_blocker), _) => {
+                    self.obstacles.push(Obstacle::Blocked(key, id, move_blocker))
+                }
                 (None, None) => self.obstacles.push(Obstacle::StaysOffline(key, id)),
                 (None, Some(to)) => {
                     self.cluster.move_to(at, from, to, FULL, Goal::Evacuate);
@@ -398,7 +405,7 @@ impl Planner {
             |load| load.bytes,
             |cluster, (from, to), percent| {
                 let (high, low) = (cluster.load(from), cluster.load(to));
-                let gap = scope.lasting(high.bytes - low.bytes, high.swing, low.swing);
+                let gap = scope.lasting(high.bytes - low.bytes, high.variation, low.variation);
                 let need = (high.bytes as f64 - band.mean).min(band.mean - low.bytes as f64);
                 let wanted = (need.max(band.narrow) as u64).min(gap / 2);
                 // Where the counts allow no single move, a small replica goes the other way.
@@ -531,7 +538,7 @@ impl Planner {
             return None;
         }
         let gap = (excess(&from) - excess(&to)) as u64;
-        let gap = self.scope.lasting(gap, dirs[from].swing, dirs[to].swing) as f64;
+        let gap = self.scope.lasting(gap, dirs[from].variation, dirs[to].variation) as f64;
         let sizes = (excess(&from).min(-excess(&to)) as u64, (gap * 0.8) as u64);
         let suits = |at| {
             let p = self.cluster.partition(at);

@@ -6,7 +6,7 @@ use super::{
     capacity::Disk,
     model::{Broker, Dir, Load, Model, Partition, Place, State},
     planner::{Change, Obstacle, Plan, Scope, plan},
-    sizes::Swing,
+    sizes::SizeVariation,
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -38,9 +38,9 @@ fn cluster((brokers, filled): (usize, usize), racks: usize, partitions: usize, s
             key,
             places,
             bytes,
-            swing: Swing::default(),
+            variation: SizeVariation::default(),
             traffic: 0,
-            hold: None,
+            move_blocker: None,
         });
     }
     model.brokers.iter_mut().for_each(|b| b.disks[0].used = b.dirs[0].bytes);

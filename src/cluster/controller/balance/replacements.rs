@@ -2,13 +2,13 @@
 //! A decommission drains only live topics, so an undelete makes up for it, with the same planner.
 
 use super::{
-    model::{Hold, Model, Partition, Place, State},
+    model::{Model, MoveBlocker, Partition, Place, State},
     planner::{self, Scope},
-    sizes::Swing,
+    sizes::SizeVariation,
 };
 use crate::{
     base::{NodeId, Uuid},
-    controller::{command::Refusal, turn::Turn},
+    controller::{command::ApiError, context::CommandContext},
     metadata::PartitionRegistration,
 };
 
@@ -24,7 +24,7 @@ fn evacuate(mut model: Model, available: &[NodeId]) -> Model {
     planner::plan(model, Scope::Evacuate).after
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Gives `partitions` of the deleted topic `id` other replicas in place of those on unregistered
     /// brokers. A replica for which no broker has space is dropped: fewer replicas are better than
     /// a topic that cannot be restored, or cannot reach `min.insync.replicas`.
@@ -32,7 +32,7 @@ impl Turn<'_> {
         &mut self,
         id: Uuid,
         partitions: &mut [PartitionRegistration],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let states = self.broker_states();
         // An unclean recovery waits for the last leader, which may yet return.
         let is_gone = |node: &NodeId| self.image().brokers().get(*node).is_none();
@@ -44,7 +44,7 @@ impl Turn<'_> {
         }
         self.require_reports(&states)?;
         let mut model = self.model(&states);
-        model.partitions.iter_mut().for_each(|p| p.hold = Some(Hold::Busy));
+        model.partitions.iter_mut().for_each(|p| p.move_blocker = Some(MoveBlocker::Busy));
         model.brokers.iter_mut().for_each(|broker| broker.state = State::Dead);
         let first = model.partitions.len();
         let average = self.balancer.usage.deleted_replica_bytes(id, partitions);
@@ -59,8 +59,15 @@ impl Turn<'_> {
                 places.push(place);
             }
             let bytes = self.balancer.usage.known_size(key).map_or(average, |size| size.bytes);
-            let hold = waits(p).then_some(Hold::NoLeader);
-            model.add(Partition { key, places, bytes, swing: Swing::default(), traffic: 0, hold });
+            let move_blocker = waits(p).then_some(MoveBlocker::NoLeader);
+            model.add(Partition {
+                key,
+                places,
+                bytes,
+                variation: SizeVariation::default(),
+                traffic: 0,
+                move_blocker,
+            });
         }
         // Brokers that are down come last, as for a new topic.
         for wanted in [State::Up, State::Down] {

@@ -1,4 +1,4 @@
-//! What `vltava balance`, `decommission` and `undelete` ask, and the status that answers them.
+//! The requests of `vltava balance`, `decommission` and `undelete`, and the status they return.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::{
 use crate::{
     base::{ErrorCode, NodeId},
     controller::{
-        command::{Outcome, Refusal, SubmitBody},
+        command::{ApiError, Outcome, SubmitBody},
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{PartitionRegistration, management::ManagementRecord},
     pb::controller::{self as pb, manage::Action},
@@ -25,8 +25,8 @@ const LISTED_MAX: usize = 1000;
 /// As for `vltava.balancer.throttle.bytes.per.second`.
 const THROTTLE_MIN: u64 = 102_400;
 
-fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text)
+fn invalid(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
 fn signed(n: u64) -> i64 {
@@ -37,24 +37,24 @@ fn ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<i32> {
     nodes.into_iter().map(|id| id.0).collect()
 }
 
-fn throttle(asked: i64) -> Result<u64, Refusal> {
-    let rate = u64::try_from(asked).ok().filter(|rate| *rate == 0 || *rate >= THROTTLE_MIN);
+fn throttle(requested: i64) -> Result<u64, ApiError> {
+    let rate = u64::try_from(requested).ok().filter(|rate| *rate == 0 || *rate >= THROTTLE_MIN);
     rate.ok_or_else(|| {
         invalid(format!(
-            "A throttle of {asked} bytes a second is below the minimum, {THROTTLE_MIN}."
+            "A throttle of {requested} bytes a second is below the minimum, {THROTTLE_MIN}."
         ))
     })
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn manage(&mut self, request: &pb::Manage) -> Outcome {
         match self.try_manage(request) {
             Ok(reply) => Outcome::submit(0, None, SubmitBody::Manage(reply)),
-            Err(refusal) => Outcome::refused(&refusal),
+            Err(error) => Outcome::refused(&error),
         }
     }
 
-    fn try_manage(&mut self, r: &pb::Manage) -> Result<pb::ManageReply, Refusal> {
+    fn try_manage(&mut self, r: &pb::Manage) -> Result<pb::ManageReply, ApiError> {
         let action = Action::try_from(r.action);
         match action.map_err(|_| invalid(format!("Unknown action {}.", r.action)))? {
             Action::Status => {}
@@ -93,13 +93,13 @@ impl Turn<'_> {
         Ok(self.status())
     }
 
-    fn full_plan(&mut self) -> Result<(Plan, Vec<(NodeId, State)>), Refusal> {
+    fn full_plan(&mut self) -> Result<(Plan, Vec<(NodeId, State)>), ApiError> {
         let states = self.broker_states();
         self.require_reports(&states)?;
         Ok((planner::plan(self.model(&states), Scope::Run), states))
     }
 
-    fn preview(&mut self, throttle: u64) -> Result<pb::ManageReply, Refusal> {
+    fn preview(&mut self, throttle: u64) -> Result<pb::ManageReply, ApiError> {
         let (plan, states) = self.full_plan()?;
         let blockers = self.move_blockers().into_iter().chain(self.plan_blockers(&plan));
         let blockers = blockers.map(|blocker| blocker.text);
@@ -108,7 +108,7 @@ impl Turn<'_> {
         Ok(pb::ManageReply { blockers, ..self.describe(plan.steps.iter(), plan.after, throttle) })
     }
 
-    fn begin_run(&mut self, throttle: u64) -> Result<pb::ManageReply, Refusal> {
+    fn begin_run(&mut self, throttle: u64) -> Result<pb::ManageReply, ApiError> {
         if self.image().management().run().is_none() {
             let (plan, states) = self.full_plan()?;
             let blocked =

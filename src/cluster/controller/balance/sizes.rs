@@ -17,12 +17,12 @@ const OBSERVED_MIN_MS: i64 = 3_600_000;
 
 /// How far a size, or a sum of sizes, may move from its present value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Swing {
+pub(super) struct SizeVariation {
     pub(super) down: u64,
     pub(super) up: u64,
 }
 
-impl Swing {
+impl SizeVariation {
     pub(super) fn combine(self, other: Self, apply: fn(u64, u64) -> u64) -> Self {
         Self { down: apply(self.down, other.down), up: apply(self.up, other.up) }
     }
@@ -30,7 +30,7 @@ impl Swing {
 
 /// A drop of the size.
 #[derive(Debug, Clone, Copy, Default)]
-struct Tooth {
+struct SizeDrop {
     peak: u64,
     height: u64,
     expires: Mono,
@@ -43,7 +43,7 @@ pub(super) struct Size {
     pub(super) bytes_per_second: u64,
     /// When this controller first heard of it.
     since: Mono,
-    tooth: Tooth,
+    tooth: SizeDrop,
 }
 
 impl Size {
@@ -56,16 +56,20 @@ impl Size {
         let height = self.bytes.saturating_sub(bytes);
         // A small drop may be the rest of a large one, or another leader's size.
         if height > 0 && (height >= self.tooth.height / 2 || self.tooth.expires <= now) {
-            self.tooth = Tooth { peak: self.bytes, height, expires: now.after_ms(REMEMBERED_MS) };
+            self.tooth =
+                SizeDrop { peak: self.bytes, height, expires: now.after_ms(REMEMBERED_MS) };
         }
         self.bytes = bytes;
         self.bytes_per_second = bytes_per_second.unwrap_or(self.bytes_per_second);
     }
 
-    pub(super) fn swing(&self, now: Mono) -> Swing {
+    pub(super) fn variation(&self, now: Mono) -> SizeVariation {
         let tooth = Some(self.tooth).filter(|tooth| now < tooth.expires).unwrap_or_default();
         let up = tooth.peak.saturating_sub(self.bytes);
         let is_unknown = self.bytes_per_second > 0 && now < self.since.after_ms(OBSERVED_MIN_MS);
-        Swing { down: if is_unknown { self.bytes } else { tooth.height.saturating_sub(up) }, up }
+        SizeVariation {
+            down: if is_unknown { self.bytes } else { tooth.height.saturating_sub(up) },
+            up,
+        }
     }
 }

@@ -10,8 +10,8 @@ use crate::{
     base::{Mono, NodeId, PartitionId, Uuid},
     controller::{
         command::{Outcome, SubmitBody},
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{Image, PartitionRegistration, management::DeletedTopic},
     pb::controller as pb,
@@ -157,9 +157,9 @@ fn is_arriving(image: &Image, key: PartitionKey, broker: NodeId) -> bool {
     p.adding().contains(&broker) || started.is_some_and(|m| receivers(m, p).contains(&broker))
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// The replicas of a deleted partition that started without its files, although a replica that
-    /// was in sync has some. They cannot tell that from a partition that was never written.
+    /// was in sync has some. They cannot distinguish that from a partition that was never written.
     pub(in crate::controller) fn emptied_replicas(
         &self,
         key: PartitionKey,
@@ -179,8 +179,8 @@ impl Turn<'_> {
 
     pub(in crate::controller) fn report_usage(&mut self, report: pb::ReportUsage) -> Outcome {
         let broker = NodeId(report.broker_id);
-        if let Err(refusal) = self.broker_at(broker, report.broker_epoch) {
-            return Outcome::refused(&refusal);
+        if let Err(rejection) = self.broker_at(broker, report.broker_epoch) {
+            return Outcome::refused(&rejection);
         }
         let (image, usage) = (self.draft.image(), &mut self.balancer.usage);
         let now = self.now.mono;

@@ -7,7 +7,7 @@ use crate::{
     base::{NodeId, Uuid},
     controller::{
         command::{Outcome, Reply},
-        turn::{Turn, uuid_of},
+        context::{CommandContext, uuid_of},
     },
     metadata::{
         BrokerRegistration, Record, features::METADATA_VERSION_CORDONED,
@@ -24,24 +24,24 @@ enum Next {
     ControlledShutdown,
     ShutDownNow,
     /// It may not stop yet, and why; otherwise all stays as it is.
-    ShutdownRefused(String),
+    ShutdownRejected(String),
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn heartbeat(&mut self, r: &pb::HeartbeatRequest) -> Outcome {
         let (id, epoch) = (NodeId(r.broker_id), r.broker_epoch);
         let reply = match self.broker_at(id, epoch) {
-            Err(refusal) => pb::HeartbeatReply {
-                error: refusal.number(),
-                error_message: refusal.message,
+            Err(rejection) => pb::HeartbeatReply {
+                error: rejection.number(),
+                error_message: rejection.message,
                 ..pb::HeartbeatReply::default()
             },
-            Ok(broker) => self.answer_heartbeat(&broker, r),
+            Ok(broker) => self.heartbeat_reply(&broker, r),
         };
         Outcome::of(Reply::Heartbeat(reply))
     }
 
-    fn answer_heartbeat(
+    fn heartbeat_reply(
         &mut self,
         broker: &BrokerRegistration,
         r: &pb::HeartbeatRequest,
@@ -49,7 +49,7 @@ impl Turn<'_> {
         let contact = Contact { offset: r.metadata_offset, stops: r.want_shut_down };
         self.sessions.touch(broker.id, broker.epoch, contact, self.now.mono);
         if self.policy.trusts_witnesses {
-            self.witnesses.heard(broker.id, r.witness.as_ref(), self.now.mono);
+            self.witnesses.record_report(broker.id, r.witness.as_ref(), self.now.mono);
         }
         // Before unfencing, so that the elections that follow know which replicas are unfit.
         self.apply_report(broker, r);
@@ -84,12 +84,12 @@ impl Turn<'_> {
             lease: (!may_lease).then(pb::LeaderLease::default),
             is_fenced: match next {
                 Next::Fenced | Next::ShutDownNow => true,
-                Next::ShutdownRefused(_) => broker.fenced,
+                Next::ShutdownRejected(_) => broker.fenced,
                 Next::Unfenced | Next::ControlledShutdown => false,
             },
             should_shut_down: next == Next::ShutDownNow,
             shutdown_refused: match next {
-                Next::ShutdownRefused(why) => Some(why),
+                Next::ShutdownRejected(why) => Some(why),
                 _ => None,
             },
             ..pb::HeartbeatReply::default()
@@ -128,13 +128,13 @@ impl Turn<'_> {
             false => self.why_not_stop(broker.id),
         };
         match refused {
-            Some(why) => Next::ShutdownRefused(why),
+            Some(why) => Next::ShutdownRejected(why),
             None if self.leads_any(broker.id) => Next::ControlledShutdown,
             None => Next::ShutDownNow,
         }
     }
 
-    /// Whether there are other brokers and each of them stops, or did so, by its own wish: then
+    /// Whether there are other brokers and each of them stops, or did so, at its own request: then
     /// the cluster as a whole is being stopped, and nobody is served by whoever stays to the end.
     fn everybody_else_stops(&self, broker: NodeId) -> bool {
         let mut others = self.image().brokers().iter().filter(|b| b.id != broker).peekable();
@@ -164,7 +164,7 @@ impl Turn<'_> {
         None
     }
 
-    /// As it wished, the broker has nothing left to do.
+    /// As it requested, the broker has nothing left to do.
     fn fence_stopped(&mut self, broker: &BrokerRegistration) {
         self.fence(broker);
         if !broker.in_controlled_shutdown {
@@ -174,9 +174,9 @@ impl Turn<'_> {
         }
     }
 
-    fn cordon(&mut self, broker: &BrokerRegistration, said: Option<&pb::DirList>) {
-        let Some(said) = said else { return };
-        let mut dirs: Vec<Uuid> = said.ids.iter().map(|d| uuid_of(d)).collect();
+    fn cordon(&mut self, broker: &BrokerRegistration, given: Option<&pb::DirList>) {
+        let Some(given) = given else { return };
+        let mut dirs: Vec<Uuid> = given.ids.iter().map(|d| uuid_of(d)).collect();
         dirs.sort_unstable();
         dirs.dedup();
         let news = broker.cordoned_dirs.as_ref() != Some(&dirs);

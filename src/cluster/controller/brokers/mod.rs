@@ -7,17 +7,17 @@
 //!    only if all refuse the connection. A silent broker is fenced once the others' probes
 //!    (`node/witness_driver`) and the controller agree (`controller/brokers/witnesses`), or after
 //!    `broker.session.timeout.ms`.
-//! 2. A controller process dies: quorum followers see their stream break (`quorum/upkeep/attend`)
+//! 2. A controller process dies: quorum followers see their stream break (`quorum/maintenance/failure_detector`)
 //!    and request votes. A majority must have seen the same, or have timed out.
 //! 3. A leader is partitioned: its lease ends within 500 ms, and it holds acks=1 responses
-//!    (`replica/partition/held`). After 1.5 s as a witness, or a session timeout, without contact
+//!    (`replica/partition/delayed_acks`). After 1.5 s as a witness, or a session timeout, without contact
 //!    to any controller or its followers, a broker redirects producers (`replica/cut_off_driver`).
-//!    A quorum leader without a majority resigns (`quorum/upkeep`). A broker that reaches the
+//!    A quorum leader without a majority resigns (`quorum/maintenance`). A broker that reaches the
 //!    controller but that no other can reach loses its lease, and after 9 s its partitions
 //!    (`controller/brokers/reachability`).
 //! 4. Clients of a dead leader query another broker, which delays its response until the election,
 //!    half a second at most (`replica/lost_driver`).
-//! 5. A controlled shutdown transfers leadership first (`node/shutdown`, `quorum/upkeep/handover`).
+//! 5. A controlled shutdown transfers leadership first (`node/shutdown`, `quorum/maintenance/handover`).
 
 mod heartbeats;
 pub(super) mod lease;
@@ -36,15 +36,15 @@ use crate::metadata::{BrokerRegistration, Endpoint, Record, VersionRange};
 use crate::pb::controller as pb;
 
 use super::{
-    command::{Outcome, Refusal, SubmitBody, error_fields},
-    turn::{Turn, uuid_of},
+    command::{ApiError, Outcome, SubmitBody, error_fields},
+    context::{CommandContext, uuid_of},
 };
 
-fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRegistration, text)
+fn invalid(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRegistration, text)
 }
 
-fn endpoints_of(list: &[pb::Endpoint]) -> Result<Vec<Endpoint>, Refusal> {
+fn endpoints_of(list: &[pb::Endpoint]) -> Result<Vec<Endpoint>, ApiError> {
     let one = |e: &pb::Endpoint| {
         let port = u16::try_from(e.port);
         let protocol = i16::try_from(e.security_protocol);
@@ -58,7 +58,7 @@ fn endpoints_of(list: &[pb::Endpoint]) -> Result<Vec<Endpoint>, Refusal> {
 
 type Ranges = Vec<(Arc<str>, VersionRange)>;
 
-fn ranges_of(list: &[pb::FeatureRange]) -> Result<Ranges, Refusal> {
+fn ranges_of(list: &[pb::FeatureRange]) -> Result<Ranges, ApiError> {
     let one = |f: &pb::FeatureRange| {
         let bad = || invalid(format!("Feature {} has an invalid version range", f.name));
         let min = i16::try_from(f.min).map_err(|_| bad())?;
@@ -71,7 +71,7 @@ fn ranges_of(list: &[pb::FeatureRange]) -> Result<Ranges, Refusal> {
     list.iter().map(one).collect()
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn register_broker(&mut self, c: &pb::RegisterBroker) -> Outcome {
         let incarnation = uuid_of(&c.incarnation_id);
         let result = self.try_register(c, incarnation);
@@ -85,20 +85,20 @@ impl Turn<'_> {
         }
     }
 
-    fn try_register(&mut self, c: &pb::RegisterBroker, incarnation: Uuid) -> Result<(), Refusal> {
+    fn try_register(&mut self, c: &pb::RegisterBroker, incarnation: Uuid) -> Result<(), ApiError> {
         let id = NodeId(c.broker_id);
         if *c.cluster_id != *self.settings.cluster_id {
             let text = format!(
                 "Expected cluster ID {}, but got cluster ID {}",
                 self.settings.cluster_id, c.cluster_id
             );
-            return Err(Refusal::new(ErrorCode::InconsistentClusterId, text));
+            return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
         if c.broker_id < 0 || incarnation.is_zero() {
             return Err(invalid("Invalid broker id or incarnation id"));
         }
         let existing = self.image().brokers().get(id).cloned();
-        self.refuse_second_life(existing.as_deref(), incarnation)?;
+        self.reject_duplicate_id(existing.as_deref(), incarnation)?;
         let log_dirs = self.check_dirs(id, &c.log_dirs)?;
         let endpoints = endpoints_of(&c.endpoints)?;
         let features = ranges_of(&c.features)?;
@@ -131,28 +131,28 @@ impl Turn<'_> {
     }
 
     /// Another process with this id that is alive keeps the id.
-    fn refuse_second_life(
+    fn reject_duplicate_id(
         &self,
         existing: Option<&BrokerRegistration>,
         incarnation: Uuid,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(b) = existing.filter(|b| b.incarnation != incarnation) else { return Ok(()) };
         if self.sessions.holds_id(b.id, b.epoch, self.now.mono) {
             let text = "Another broker is registered with that broker id. If the broker was \
                         recently restarted this should self-resolve once the heartbeat manager \
                         expires the broker's session.";
-            return Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, text));
+            return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
         }
         Ok(())
     }
 
     /// What an unclean end took from the broker is known by this registration alone: it is not
-    /// taken before every partition has been told.
+    /// taken before every partition has been notified.
     fn refuse_while_leaving(
         &mut self,
         existing: Option<&BrokerRegistration>,
         id: NodeId,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if !self.backlog.holds(id) {
             return Ok(());
         }
@@ -161,10 +161,10 @@ impl Turn<'_> {
         }
         let text = "The broker's previous incarnation is still being removed from its partitions. \
              This resolves itself within seconds.";
-        Err(Refusal::new(ErrorCode::DuplicateBrokerRegistration, text))
+        Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text))
     }
 
-    fn check_dirs(&self, id: NodeId, dirs: &[impl AsRef<[u8]>]) -> Result<Vec<Uuid>, Refusal> {
+    fn check_dirs(&self, id: NodeId, dirs: &[impl AsRef<[u8]>]) -> Result<Vec<Uuid>, ApiError> {
         if dirs.is_empty() {
             return Err(invalid("No directories specified in request"));
         }
@@ -186,7 +186,7 @@ impl Turn<'_> {
 
     /// Every finalized level must lie within what the broker supports; a feature that it does not
     /// name is one that it supports at level 0 only.
-    fn check_features(&self, ranges: &Ranges) -> Result<(), Refusal> {
+    fn check_features(&self, ranges: &Ranges) -> Result<(), ApiError> {
         if !ranges.iter().any(|(name, _)| &**name == METADATA_VERSION) {
             return Err(invalid("Request features do not contain 'metadata.version'"));
         }
@@ -204,7 +204,7 @@ impl Turn<'_> {
                      {level} of {name}. The broker wants a version between {} and {}, inclusive.",
                     range.min, range.max
                 );
-                return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+                return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
             }
         }
         Ok(())
@@ -218,7 +218,7 @@ impl Turn<'_> {
             }
             None => {
                 let text = format!("Broker ID {} is not currently registered", c.broker_id);
-                Err(Refusal::new(ErrorCode::BrokerIdNotRegistered, text))
+                Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text))
             }
         };
         let (error, error_message) = error_fields(&result);
@@ -233,24 +233,24 @@ impl Turn<'_> {
         Outcome::submit(0, None, SubmitBody::UnregisterController(body))
     }
 
-    fn try_unregister_controller(&mut self, id: NodeId) -> Result<(), Refusal> {
+    fn try_unregister_controller(&mut self, id: NodeId) -> Result<(), ApiError> {
         if self.metadata_version() < METADATA_VERSION_UNREGISTER {
             let text = format!(
                 "Unregistering controllers requires metadata.version {METADATA_VERSION_UNREGISTER} \
                  or later: upgrade it with kafka-features.sh"
             );
-            return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
         }
         if id == self.settings.node || self.settings.controllers.contains(&id) {
             let text = format!(
                 "Controller {id} is a quorum voter: remove it first with kafka-metadata-quorum.sh \
                  remove-controller"
             );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
         if self.image().brokers().controller(id).is_none() {
             let text = format!("Controller ID {id} is not currently registered.");
-            return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, text));
+            return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
         }
         self.draft.push(Record::UnregisterController { id });
         Ok(())
@@ -263,7 +263,7 @@ impl Turn<'_> {
         Outcome::submit(0, None, SubmitBody::RegisterController(body))
     }
 
-    fn try_register_controller(&mut self, c: &pb::RegisterController) -> Result<(), Refusal> {
+    fn try_register_controller(&mut self, c: &pb::RegisterController) -> Result<(), ApiError> {
         if c.controller_id < 0 {
             return Err(invalid("The controller id is negative"));
         }

@@ -15,7 +15,7 @@
 
 use crate::{
     base::{Mono, NodeId},
-    controller::{backlog::Task, turn::Turn},
+    controller::{backlog::Task, context::CommandContext},
     metadata::BrokerRegistration,
 };
 
@@ -33,7 +33,7 @@ pub(in crate::controller) enum Reachability {
     Unreachable,
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn is_suspected(&self, broker: NodeId) -> bool {
         let report = self.report_of(broker);
         report.is_some_and(|report| matches!(report.reachability, Reachability::Suspected { .. }))

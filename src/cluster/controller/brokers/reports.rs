@@ -9,8 +9,8 @@ use crate::{
     base::{Mono, NodeId, Uuid},
     controller::{
         backlog::Task,
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{BrokerRegistration, PartitionRegistration},
     pb::controller as pb,
@@ -89,7 +89,7 @@ impl Reports {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// The report of the broker's current incarnation; `None` until this controller has one.
     pub(in crate::controller) fn report_of(&self, broker: NodeId) -> Option<&Report> {
         let report = self.reports.by_broker.get(&broker)?;

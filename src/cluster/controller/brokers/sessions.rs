@@ -29,7 +29,7 @@ struct Session {
     shutdown_offset: Option<Offset>,
 }
 
-/// What a heartbeat tells of its sender.
+/// What a heartbeat reports about its sender.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Contact {
     /// The newest metadata it has.
@@ -101,7 +101,7 @@ impl Sessions {
     }
 
     /// A heartbeat came.
-    pub(super) fn touch(&mut self, broker: NodeId, epoch: i64, said: Contact, now: Mono) {
+    pub(super) fn touch(&mut self, broker: NodeId, epoch: i64, given: Contact, now: Mono) {
         if std::mem::take(&mut self.is_in_doubt) {
             // The others are probably about to get through as well.
             self.grace_until = self.grace_until.min(now.after_ms(self.timeout_ms / 2));
@@ -110,9 +110,9 @@ impl Sessions {
         let fresh = Session {
             epoch,
             contact: None,
-            metadata_offset: said.offset,
+            metadata_offset: given.offset,
             holds_id: true,
-            stops: said.stops,
+            stops: given.stops,
             shutdown_offset: None,
         };
         let s = self.by_broker.entry(broker).or_insert(fresh);
@@ -121,8 +121,8 @@ impl Sessions {
         }
         s.contact = Some(now);
         s.holds_id = true;
-        s.stops = said.stops;
-        s.metadata_offset = said.offset;
+        s.stops = given.stops;
+        s.metadata_offset = given.offset;
     }
 
     /// The response to a heartbeat has left only now, and the broker sent no other meanwhile.
@@ -155,7 +155,7 @@ impl Sessions {
     }
 
     /// The controller itself stood still, and heard of nobody: every session that lasts begins
-    /// anew.
+    /// again.
     pub(in crate::controller) fn renew(&mut self, now: Mono) {
         for contact in self.by_broker.values_mut().filter_map(|s| s.contact.as_mut()) {
             *contact = now;
@@ -165,12 +165,17 @@ impl Sessions {
     /// The process of `broker` was last heard of at `heard`, by another way than its heartbeats and
     /// before this controller became active: its session lasts since then. Half a session is left to
     /// it in any case, to find its new controller.
-    pub(in crate::controller) fn heard_before(&mut self, broker: NodeId, heard: Mono, now: Mono) {
+    pub(in crate::controller) fn record_earlier_contact(
+        &mut self,
+        broker: NodeId,
+        last_contact: Mono,
+        now: Mono,
+    ) {
         let half = Mono::default().after_ms(self.timeout_ms / 2);
         let earliest = Mono(now.0.saturating_sub(half.0));
         let contact = self.by_broker.get_mut(&broker).and_then(|s| s.contact.as_mut());
         if let Some(contact) = contact {
-            *contact = heard.max(earliest).min(*contact);
+            *contact = last_contact.max(earliest).min(*contact);
         }
     }
 
@@ -181,7 +186,7 @@ impl Sessions {
         }
     }
 
-    /// The broker is to be heard of anew: another incarnation registered, or it was unregistered.
+    /// The broker needs a new session: another incarnation registered, or it was unregistered.
     pub(in crate::controller) fn forget(&mut self, broker: NodeId) {
         self.by_broker.remove(&broker);
     }
@@ -285,14 +290,14 @@ mod tests {
         Sessions::new(9000)
     }
 
-    fn said(offset: Offset) -> Contact {
+    fn contact(offset: Offset) -> Contact {
         Contact { offset, stops: false }
     }
 
     #[test]
     fn a_session_lasts_for_the_timeout_and_holds_the_id() {
         let mut s = sessions();
-        s.touch(NODE, 5, said(7), ms(100));
+        s.touch(NODE, 5, contact(7), ms(100));
         assert!(s.holds_id(NODE, 5, ms(9099)));
         assert!(!s.holds_id(NODE, 5, ms(9100)), "it ended");
         assert!(!s.holds_id(NODE, 6, ms(200)), "another incarnation");
@@ -305,21 +310,21 @@ mod tests {
     #[test]
     fn a_broken_connection_gives_the_id_up_until_the_next_heartbeat() {
         let mut s = sessions();
-        s.touch(NODE, 5, said(7), ms(0));
+        s.touch(NODE, 5, contact(7), ms(0));
         s.disconnected(NODE, 4);
         assert!(s.holds_id(NODE, 5, ms(1)), "the connection of an earlier incarnation");
         s.disconnected(NODE, 5);
         assert!(!s.holds_id(NODE, 5, ms(1)));
         assert_eq!(s.next_end(), ms(9000), "it is not fenced by that");
-        s.touch(NODE, 5, said(7), ms(2));
+        s.touch(NODE, 5, contact(7), ms(2));
         assert!(s.holds_id(NODE, 5, ms(3)));
     }
 
     #[test]
     fn sessions_begin_anew_after_the_controller_stood_still() {
         let mut s = sessions();
-        s.touch(NODE, 5, said(7), ms(0));
-        s.touch(NodeId(2), 6, said(7), ms(0));
+        s.touch(NODE, 5, contact(7), ms(0));
+        s.touch(NodeId(2), 6, contact(7), ms(0));
         s.end(NodeId(2));
         s.renew(ms(20_000));
         assert_eq!(s.first_expired(ms(28_999)), None);
@@ -332,17 +337,17 @@ mod tests {
     fn what_is_known_of_a_process_counts_for_the_next_controller() {
         let mut s = sessions();
         for id in 1..=3 {
-            s.touch(NodeId(id), 5, said(7), ms(10_000));
+            s.touch(NodeId(id), 5, contact(7), ms(10_000));
         }
-        s.heard_before(NODE, ms(8_000), ms(10_000));
-        s.heard_before(NodeId(2), ms(0), ms(10_000));
-        s.heard_before(NodeId(3), ms(11_000), ms(10_000));
-        s.heard_before(NodeId(4), ms(0), ms(10_000));
+        s.record_earlier_contact(NODE, ms(8_000), ms(10_000));
+        s.record_earlier_contact(NodeId(2), ms(0), ms(10_000));
+        s.record_earlier_contact(NodeId(3), ms(11_000), ms(10_000));
+        s.record_earlier_contact(NodeId(4), ms(0), ms(10_000));
         assert_eq!(s.first_expired(ms(14_500)), Some((NodeId(2), 5)), "half a session is left");
         s.end(NodeId(2));
         assert_eq!(s.first_expired(ms(16_999)), None);
         assert_eq!(s.first_expired(ms(17_000)), Some((NODE, 5)));
-        s.touch(NODE, 5, said(7), ms(10_100));
+        s.touch(NODE, 5, contact(7), ms(10_100));
         assert_eq!(s.next_end(), ms(19_000), "no session is made longer");
     }
 
@@ -353,11 +358,11 @@ mod tests {
             s.first_expired(ms(at)).map(|(broker, _)| broker.0)
         };
         let mut s = sessions();
-        (1..=3).for_each(|id| s.touch(NodeId(id), 5, said(7), ms(0)));
+        (1..=3).for_each(|id| s.touch(NodeId(id), 5, contact(7), ms(0)));
         assert_eq!((expired(&mut s, 9000), s.next_end()), (None, ms(69_000)));
 
-        s.touch(NODE, 5, said(7), ms(20_000));
-        s.touch(NodeId(2), 5, said(7), ms(22_000));
+        s.touch(NODE, 5, contact(7), ms(20_000));
+        s.touch(NodeId(2), 5, contact(7), ms(22_000));
         assert_eq!(expired(&mut s, 24_499), None);
         assert_eq!(expired(&mut s, 24_500), Some(3), "the others are heard");
 
@@ -369,7 +374,7 @@ mod tests {
     #[test]
     fn the_wait_for_a_response_is_no_silence() {
         let mut s = sessions();
-        s.touch(NODE, 5, said(7), ms(0));
+        s.touch(NODE, 5, contact(7), ms(0));
         s.responded(NODE, 5, ms(10_000));
         s.responded(NODE, 4, ms(11_000));
         assert_eq!(s.next_end(), ms(19_000));
@@ -382,7 +387,7 @@ mod tests {
     fn the_silent_for_longest_goes_first() {
         let mut s = sessions();
         for (id, at) in [(1, 30), (2, 10), (3, 20)] {
-            s.touch(NodeId(id), 5, said(7), ms(at));
+            s.touch(NodeId(id), 5, contact(7), ms(at));
         }
         assert_eq!(s.first_expired(ms(20_000)), Some((NodeId(2), 5)));
         s.forget(NodeId(2));
@@ -395,7 +400,7 @@ mod tests {
         s.touch(NODE, 5, Contact { offset: 7, stops: true }, ms(0));
         s.end(NODE);
         assert!(s.stops(NODE, 5) && !s.stops(NODE, 6));
-        s.touch(NODE, 6, said(7), ms(1));
+        s.touch(NODE, 6, contact(7), ms(1));
         assert!(!s.stops(NODE, 6) && !s.stops(NODE, 5));
     }
 }

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     base::{Mono, NodeId, limits::suspicion_slack},
-    controller::turn::Turn,
+    controller::context::CommandContext,
     metadata::Image,
     pb::controller as pb,
 };
@@ -23,7 +23,7 @@ fn silence(image: &Image) -> Duration {
 }
 
 #[derive(Debug)]
-struct Heard {
+struct LastReport {
     at: Mono,
     /// The brokers, with their epochs, that do not respond to it; `None` if it is no witness, and
     /// so sends heartbeats too seldom for its silence to mean much.
@@ -35,7 +35,7 @@ struct Heard {
 #[derive(Debug)]
 pub(in crate::controller) struct Witnesses {
     active_since: Mono,
-    by_broker: BTreeMap<NodeId, Heard>,
+    by_broker: BTreeMap<NodeId, LastReport>,
     next_check: Mono,
 }
 
@@ -49,24 +49,29 @@ impl Witnesses {
     }
 
     /// The node of the previous controller sent Raft's heartbeats until `at`.
-    pub(in crate::controller) fn heard_before(&mut self, broker: NodeId, at: Mono) {
-        self.by_broker.entry(broker).or_insert(Heard {
+    pub(in crate::controller) fn record_earlier_contact(&mut self, broker: NodeId, at: Mono) {
+        self.by_broker.entry(broker).or_insert(LastReport {
             at,
             silent: Some(Vec::new()),
             was_named: false,
         });
     }
 
-    pub(super) fn heard(&mut self, broker: NodeId, report: Option<&pb::WitnessReport>, now: Mono) {
+    pub(super) fn record_report(
+        &mut self,
+        broker: NodeId,
+        report: Option<&pb::WitnessReport>,
+        now: Mono,
+    ) {
         let named = |m: &pb::IsrMember| (NodeId(m.broker_id), m.broker_epoch);
         let silent: Option<Vec<_>> = report.map(|r| r.silent.iter().map(named).collect());
         // Not now: the suspect's own heartbeat may be next in the queue.
         if silent.as_ref().is_some_and(|silent| !silent.is_empty()) {
             self.next_check = now;
         }
-        let recent = self.by_broker.values().filter(|heard| now < heard.at.after(SILENCE));
+        let recent = self.by_broker.values().filter(|witness| now < witness.at.after(SILENCE));
         let was_named = recent.flat_map(|h| h.silent.iter().flatten()).any(|(id, _)| *id == broker);
-        self.by_broker.insert(broker, Heard { at: now, silent, was_named });
+        self.by_broker.insert(broker, LastReport { at: now, silent, was_named });
     }
 
     /// Whether all witnesses that can be heard name the broker, and they are half of the cluster.
@@ -75,7 +80,7 @@ impl Witnesses {
         for other in image.brokers().alive().filter(|b| b.id != suspect.0) {
             match self.by_broker.get(&other.id) {
                 None if now < self.active_since.after(silence) => return false,
-                Some(Heard { at, silent: Some(silent), .. }) if now < at.after(silence) => {
+                Some(LastReport { at, silent: Some(silent), .. }) if now < at.after(silence) => {
                     if !silent.contains(&suspect) {
                         return false;
                     }
@@ -99,9 +104,9 @@ impl Witnesses {
     /// Whether a witness that can be heard does not name `suspect`.
     pub(super) fn vouch_for(&self, suspect: (NodeId, i64), image: &Image, now: Mono) -> bool {
         let others = image.brokers().alive().filter(|b| b.id != suspect.0);
-        others.filter_map(|b| self.by_broker.get(&b.id)).any(|heard| {
-            now < heard.at.after(silence(image))
-                && heard.silent.as_ref().is_some_and(|silent| !silent.contains(&suspect))
+        others.filter_map(|b| self.by_broker.get(&b.id)).any(|witness| {
+            now < witness.at.after(silence(image))
+                && witness.silent.as_ref().is_some_and(|silent| !silent.contains(&suspect))
         })
     }
 
@@ -109,9 +114,9 @@ impl Witnesses {
         let silence = silence(image);
         let (mut vanished, mut next_check) = (Vec::new(), Mono::NEVER);
         for broker in image.brokers().alive() {
-            let heard =
+            let witness =
                 self.by_broker.get(&broker.id).filter(|h| h.silent.is_some() && !h.was_named);
-            let Some(due) = heard.map(|heard| heard.at.after(silence)) else { continue };
+            let Some(due) = witness.map(|witness| witness.at.after(silence)) else { continue };
             if self.agree((broker.id, broker.epoch), image, silence, now) {
                 match due <= now {
                     true => vanished.push((broker.id, broker.epoch)),
@@ -124,7 +129,7 @@ impl Witnesses {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn fence_vanished(&mut self) {
         if self.witnesses.next_check <= self.now.mono {
             for (broker, epoch) in self.witnesses.take_vanished(self.draft.image(), self.now.mono) {

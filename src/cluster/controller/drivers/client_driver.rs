@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
-use super::carrier_driver::Carrier;
+use super::transport_driver::ControllerTransport;
 use crate::{
     base::{ErrorCode, NodeId, limits::COMMAND_BYTES_MAX},
     controller::command::SubmitCommand,
@@ -19,16 +19,16 @@ use crate::{
     quorum::{Caller, Leadership, MetadataSource, QuorumTimeouts, Voter, channel_to},
 };
 
-/// Why a command has no answer.
+/// Why a command has no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// No controller answered in time. Whether the command was carried out is unknown.
+    /// No controller responded in time. Whether the command was carried out is unknown.
     #[error("no controller responded in time: {last}")]
     Timeout {
         /// What went wrong last.
         last: String,
     },
-    /// The controller does not know the command, or its answer is none: versions differ.
+    /// The controller does not know the command, or its reply is invalid: versions differ.
     #[error("the controller is incompatible with this node: {0}")]
     Incompatible(String),
 }
@@ -45,27 +45,27 @@ struct Shared {
     timeouts: QuorumTimeouts,
     /// Where each controller was, and the way there.
     channels: Mutex<BTreeMap<NodeId, (Voter, Channel)>>,
-    /// Who is asked instead, for as long as they decide.
-    carrier: Option<Arc<dyn Carrier>>,
+    /// The controllers to call instead, for as long as they decide.
+    transport: Option<Arc<dyn ControllerTransport>>,
 }
 
-/// Which controller to ask next.
+/// Which controller to call next.
 #[derive(Debug, Default)]
 pub(super) struct Search {
-    asked: usize,
+    attempts: usize,
     hint: Option<NodeId>,
-    /// Who was asked last, and whether it was silent: somebody else may know better.
+    /// Who was called last, and whether it was silent: somebody else may know better.
     last: Option<NodeId>,
     avoid: Option<NodeId>,
 }
 
 impl Search {
-    /// The controller that was asked named `leader` instead.
+    /// The controller that was called named `leader` instead.
     pub(super) fn moved(&mut self, leader: Option<i32>) {
         self.hint = leader.map(NodeId);
     }
 
-    /// The controller that was asked did not answer.
+    /// The controller that was called did not respond.
     pub(super) fn silent(&mut self) {
         self.hint = None;
         self.avoid = self.last;
@@ -75,16 +75,16 @@ impl Search {
 pub(super) type Client = controller_client::ControllerClient<InterceptedService<Channel, Caller>>;
 pub(super) type Replies<T> = tonic::Streaming<T>;
 
-/// Waits until news comes that another node than `asked` leads.
+/// Waits until a node other than `target` is known to lead.
 pub(super) async fn moved_from(
-    asked: NodeId,
+    target: NodeId,
     leadership: &mut watch::Receiver<Leadership>,
 ) -> NodeId {
     loop {
         if leadership.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
-        if let Some(leader) = leadership.borrow_and_update().leader.filter(|id| *id != asked) {
+        if let Some(leader) = leadership.borrow_and_update().leader.filter(|id| *id != target) {
             return leader;
         }
     }
@@ -94,24 +94,24 @@ impl ControllerClient {
     /// A client that learns from `source` who leads.
     #[must_use]
     pub fn new(source: Arc<dyn MetadataSource>, timeouts: QuorumTimeouts) -> Self {
-        Self::carried_by(None, source, timeouts)
+        Self::with_transport(None, source, timeouts)
     }
 
-    /// The same; while `carrier` is open, it is asked.
+    /// The same; while `transport` is open, commands go to it.
     #[must_use]
-    pub fn carried_by(
-        carrier: Option<Arc<dyn Carrier>>,
+    pub fn with_transport(
+        transport: Option<Arc<dyn ControllerTransport>>,
         source: Arc<dyn MetadataSource>,
         timeouts: QuorumTimeouts,
     ) -> Self {
         let channels = Mutex::default();
-        Self { shared: Arc::new(Shared { source, timeouts, channels, carrier }) }
+        Self { shared: Arc::new(Shared { source, timeouts, channels, transport }) }
     }
 
     /// The way to controllers that are not ours, while they decide.
     #[must_use]
-    pub fn carrier(&self) -> Option<&Arc<dyn Carrier>> {
-        self.shared.carrier.as_ref().filter(|carrier| carrier.is_open())
+    pub fn transport(&self) -> Option<&Arc<dyn ControllerTransport>> {
+        self.shared.transport.as_ref().filter(|transport| transport.is_open())
     }
 
     /// Where metadata comes from.
@@ -120,7 +120,7 @@ impl ControllerClient {
         &self.shared.source
     }
 
-    /// Submits a command and waits at most `timeout` for its answer. Tries again as long as
+    /// Submits a command and waits at most `timeout` for its reply. Tries again as long as
     /// nobody leads, the leader moved or cannot be reached. A retry gets the result of the first
     /// execution (`controller/retries`).
     ///
@@ -132,17 +132,17 @@ impl ControllerClient {
         timeout: Duration,
     ) -> Result<pb::SubmitReply, ClientError> {
         let deadline = Instant::now() + timeout;
-        if let Some(carrier) = self.carrier() {
-            let answer = carrier.submit(command.clone(), timeout).await;
-            if answer.is_ok() || carrier.is_open() {
-                return answer;
+        if let Some(transport) = self.transport() {
+            let response = transport.submit(command.clone(), timeout).await;
+            if response.is_ok() || transport.is_open() {
+                return response;
             }
         }
         let request_id = Bytes::copy_from_slice(&rand::random::<u128>().to_be_bytes());
         let mut search = Search::default();
         let mut last = "no controller is known".to_owned();
         loop {
-            let Some((asked, mut client)) = self.next_client(&mut search, deadline).await else {
+            let Some((target, mut client)) = self.next_client(&mut search, deadline).await else {
                 return Err(ClientError::Timeout { last });
             };
             let mut leadership = self.shared.source.leadership();
@@ -151,16 +151,16 @@ impl ControllerClient {
                 command: Some(command.clone()),
                 request_id: request_id.clone(),
             };
-            let answer = tokio::select! {
-                answer = tokio::time::timeout_at(deadline, client.submit(request)) => answer,
-                // Who was asked may be frozen or cut off: it answers nobody any longer.
-                leader = moved_from(asked, &mut leadership) => {
+            let response = tokio::select! {
+                response = tokio::time::timeout_at(deadline, client.submit(request)) => response,
+                // The target may be frozen or cut off: it no longer responds.
+                leader = moved_from(target, &mut leadership) => {
                     "another controller took over".clone_into(&mut last);
                     search.moved(Some(leader.0));
                     continue;
                 }
             };
-            match answer {
+            match response {
                 Err(_) => {
                     return Err(ClientError::Timeout {
                         last: "the controller does not respond".into(),
@@ -183,7 +183,7 @@ impl ControllerClient {
         }
     }
 
-    /// The controller to ask, and how: the one that was named by the last answer, the one that the
+    /// The controller to call, and how: the one that was named by the last reply, the one that the
     /// quorum is known to follow, or each in turn. Waits for a leader to be known, but not long.
     pub(super) async fn next_client(
         &self,
@@ -199,16 +199,16 @@ impl ControllerClient {
         let known = match search.hint.take() {
             Some(hint) => Some(hint),
             None => {
-                let patience = shared.timeouts.election.min(deadline - Instant::now());
-                let known = tokio::time::timeout(patience, known).await;
+                let timeout = shared.timeouts.election.min(deadline - Instant::now());
+                let known = tokio::time::timeout(timeout, known).await;
                 known.ok().and_then(Result::ok).and_then(|l| l.leader)
             }
         };
         let voters = shared.source.voters();
         let avoid = search.avoid.take();
         let leader = voters.iter().find(|v| Some(v.id) == known && known != avoid);
-        let voter = leader.or_else(|| voters.get(search.asked % voters.len().max(1)))?;
-        search.asked += 1;
+        let voter = leader.or_else(|| voters.get(search.attempts % voters.len().max(1)))?;
+        search.attempts += 1;
         search.last = Some(voter.id);
         Some((voter.id, self.client(voter)?))
     }
@@ -256,6 +256,6 @@ fn retry(status: &Status) -> Result<String, ClientError> {
         Code::Unimplemented | Code::InvalidArgument | Code::OutOfRange => {
             Err(ClientError::Incompatible(status.to_string()))
         }
-        _ => Ok(crate::quorum::said(status)),
+        _ => Ok(crate::quorum::status_text(status)),
     }
 }

@@ -1,5 +1,5 @@
 //! Runs the controller's core: while this node leads the quorum, takes queued commands in rounds,
-//! each round into one draft, proposes it, and answers once it is part of the image. One proposal
+//! each round into one draft, proposes it, and replies once it is part of the image. One proposal
 //! is in flight at a time. Uses `base`, `metadata`, `quorum`.
 
 use std::{sync::Arc, time::Duration};
@@ -21,7 +21,7 @@ use crate::{
     controller::{
         brokers::lease,
         changes::Changes,
-        command::{Command, Outcome, Refusal, Reply, SubmitCommand},
+        command::{ApiError, Command, Outcome, Reply, SubmitCommand},
         core::Core,
         draft::Draft,
         retries::Attempt,
@@ -40,33 +40,33 @@ const QUEUED_MAX: usize = 4096;
 const ROUND_BYTES: usize = 1024 * 1024;
 /// Nor once it has so many commands.
 const ROUND_COMMANDS: usize = 1024;
-/// A member that leads but refused a proposal is asked again after this pause.
+/// A member that leads but rejected a proposal is tried again after this pause.
 const REACTIVATE_AFTER: Duration = Duration::from_millis(100);
 /// Without a deadline of the core's own the driver looks up this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 
 /// A command on its way to the core.
 #[derive(Debug)]
-struct Ask {
+struct QueuedCommand {
     command: Command,
     /// Of a submitted command that its sender may retry.
     attempt: Option<Attempt>,
-    answer: oneshot::Sender<Reply>,
+    reply_tx: oneshot::Sender<Reply>,
 }
 
-impl Ask {
+impl QueuedCommand {
     fn heartbeat_sender(&self) -> Option<(NodeId, i64)> {
         let Command::Heartbeat(request) = &self.command else { return None };
         Some((NodeId(request.broker_id), request.broker_epoch))
     }
 }
 
-/// Puts questions to this node's controller. Clones share it.
+/// Sends requests to this node's controller. Clones share it.
 #[derive(Debug, Clone)]
 pub struct ControllerHandle {
-    asks: mpsc::Sender<Ask>,
+    queue_tx: mpsc::Sender<QueuedCommand>,
     /// What concerns the life of brokers goes by its own way, past all that is queued.
-    signs: mpsc::Sender<Ask>,
+    signs: mpsc::Sender<QueuedCommand>,
     /// Why the controller must stop.
     fatal: mpsc::Sender<String>,
     quorum: Arc<Quorum>,
@@ -76,15 +76,15 @@ pub struct ControllerHandle {
 }
 
 pub(super) fn refused(leader: Option<NodeId>) -> pb::SubmitReply {
-    let refusal = Refusal::bare(ErrorCode::NotController);
-    match Outcome::refused(&refusal).lost(leader) {
+    let error = ApiError::bare(ErrorCode::NotController);
+    match Outcome::refused(&error).lost(leader) {
         Reply::Submit(reply) => reply,
         Reply::Heartbeat(_) | Reply::Nothing => pb::SubmitReply::default(),
     }
 }
 
 impl ControllerHandle {
-    /// Waits for a command's answer. If this node does not lead, or stops leading before the answer
+    /// Waits for a command's reply. If this node does not lead, or stops leading before the reply
     /// is known, that is NOT_CONTROLLER with the leader's id.
     pub async fn submit(&self, command: SubmitCommand) -> pb::SubmitReply {
         self.execute(None, command).await
@@ -122,7 +122,7 @@ impl ControllerHandle {
 
     async fn execute(&self, request_id: Option<Uuid>, command: SubmitCommand) -> pb::SubmitReply {
         // Boxed, or every caller's future would contain that of Raft's membership change.
-        let command = match quorum_driver::answer(&self.quorum, command).boxed().await {
+        let command = match quorum_driver::handle_command(&self.quorum, command).boxed().await {
             Ok(reply) => return reply,
             Err(command) => command,
         };
@@ -138,13 +138,13 @@ impl ControllerHandle {
         partial: Option<pb::SubmitReply>,
     ) -> pb::SubmitReply {
         let attempt = request_id.map(|request_id| Attempt { request_id, partial });
-        match put(&self.asks, Command::Submit(command), attempt).await {
+        match put(&self.queue_tx, Command::Submit(command), attempt).await {
             Some(Reply::Submit(reply)) => reply,
             _ => refused(self.leadership().leader),
         }
     }
 
-    /// Waits for the answer to a heartbeat; otherwise as [`ControllerHandle::submit`].
+    /// Waits for the reply to a heartbeat; otherwise as [`ControllerHandle::submit`].
     pub async fn heartbeat(&self, request: pb::HeartbeatRequest) -> pb::HeartbeatReply {
         match put(&self.signs, Command::Heartbeat(request), None).await {
             Some(Reply::Heartbeat(reply)) => self.with_lease(reply),
@@ -166,7 +166,7 @@ impl ControllerHandle {
     }
 
     /// A broker's process is known to be gone.
-    pub async fn broker_gone(&self, broker: NodeId, epoch: i64) {
+    pub(crate) async fn broker_gone(&self, broker: NodeId, epoch: i64) {
         put(&self.signs, Command::BrokerGone { broker, epoch }, None).await;
     }
 
@@ -214,12 +214,12 @@ impl ControllerHandle {
 }
 
 async fn put(
-    queue: &mpsc::Sender<Ask>,
+    queue: &mpsc::Sender<QueuedCommand>,
     command: Command,
     attempt: Option<Attempt>,
 ) -> Option<Reply> {
-    let (answer, reply) = oneshot::channel();
-    queue.send(Ask { command, attempt, answer }).await.ok()?;
+    let (reply_tx, reply) = oneshot::channel();
+    queue.send(QueuedCommand { command, attempt, reply_tx }).await.ok()?;
     reply.await.ok()
 }
 
@@ -239,7 +239,7 @@ impl ControllerDriver {
         quorum: Arc<Quorum>,
         clock: Arc<dyn Clock>,
     ) -> (Self, ControllerHandle) {
-        let (asks, asked) = mpsc::channel(QUEUED_MAX);
+        let (queue_tx, queue_rx) = mpsc::channel(QUEUED_MAX);
         let (signs, signed) = mpsc::channel(QUEUED_MAX);
         let (fatal, fatal_reasons) = mpsc::channel(1);
         let (stop, stopping) = watch::channel(false);
@@ -247,8 +247,14 @@ impl ControllerDriver {
         let Subscription { image, updates } = quorum.subscribe();
         let lines = Arc::default();
         let session = Duration::from_millis(core.session_timeout_ms().try_into().unwrap_or(0));
-        let handle =
-            ControllerHandle { asks, signs, fatal, quorum: Arc::clone(&quorum), lines, session };
+        let handle = ControllerHandle {
+            queue_tx,
+            signs,
+            fatal,
+            quorum: Arc::clone(&quorum),
+            lines,
+            session,
+        };
         let leadership = quorum.leadership();
         let run = Run {
             core,
@@ -259,7 +265,7 @@ impl ControllerDriver {
             image,
             updates,
             leadership,
-            asked,
+            queue_rx,
             signed,
             fatal_reasons,
             failure,
@@ -300,7 +306,7 @@ enum Woken {
     Fatal(String),
     Leadership,
     Update(Update),
-    Ask(Box<Ask>),
+    Command(Box<QueuedCommand>),
     Deadline,
 }
 
@@ -313,22 +319,22 @@ struct Run {
     image: Arc<Image>,
     updates: mpsc::UnboundedReceiver<Update>,
     leadership: watch::Receiver<Leadership>,
-    asked: mpsc::Receiver<Ask>,
-    signed: mpsc::Receiver<Ask>,
+    queue_rx: mpsc::Receiver<QueuedCommand>,
+    signed: mpsc::Receiver<QueuedCommand>,
     fatal_reasons: mpsc::Receiver<String>,
     failure: watch::Sender<Option<String>>,
     /// The removal of a decommissioned voter.
     removal: Option<JoinHandle<()>>,
 }
 
-/// Answers that wait for the round's commit.
+/// Replies that wait for the round's commit.
 type Waiting = Vec<(Outcome, oneshot::Sender<Reply>)>;
 
 impl Run {
     async fn until(mut self, mut stopping: watch::Receiver<bool>) {
         self.leadership.mark_changed();
         loop {
-            let mut asks = Vec::new();
+            let mut commands = Vec::new();
             match self.wait(&mut stopping).await {
                 Woken::Stop => return,
                 Woken::Ended => {
@@ -342,14 +348,14 @@ impl Run {
                 }
                 Woken::Leadership => self.on_leadership().await,
                 Woken::Update(update) => self.take_in(&update),
-                Woken::Ask(ask) => asks.push(*ask),
+                Woken::Command(queued) => commands.push(*queued),
                 Woken::Deadline => {}
             }
             self.take_in_all();
             if self.core.active_epoch().is_some() {
-                self.round(asks).await;
+                self.round(commands).await;
             } else {
-                self.turn_away(asks);
+                self.reject_as_standby(commands);
             }
             if self.failure.borrow().is_some() {
                 return;
@@ -372,8 +378,8 @@ impl Run {
                 Err(_) => Woken::Ended,
             },
             update = self.updates.recv() => update.map_or(Woken::Ended, Woken::Update),
-            Some(ask) = self.signed.recv() => Woken::Ask(Box::new(ask)),
-            Some(ask) = self.asked.recv() => Woken::Ask(Box::new(ask)),
+            Some(queued) = self.signed.recv() => Woken::Command(Box::new(queued)),
+            Some(queued) = self.queue_rx.recv() => Woken::Command(Box::new(queued)),
             () = tokio::time::sleep(deadline) => Woken::Deadline,
         }
     }
@@ -422,9 +428,9 @@ impl Run {
         self.stall_detector.stood_still(at.mono);
         self.core.became_active(now.epoch, &mut draft, at);
         // A combined node's broker may have ended with its controller.
-        let predecessor = self.quorum.leader_heard();
-        if let Some((node, heard)) = predecessor {
-            self.core.heard_before(node, heard, at);
+        let predecessor = self.quorum.leader_contact();
+        if let Some((node, last_contact)) = predecessor {
+            self.core.record_earlier_contact(node, last_contact, at);
         }
         // It ends with the sessions of this controller at the latest.
         let predecessor = predecessor.map(|(node, _)| node);
@@ -433,45 +439,45 @@ impl Run {
     }
 
     /// Not the active controller: says who is.
-    fn turn_away(&mut self, asks: Vec<Ask>) {
+    fn reject_as_standby(&mut self, commands: Vec<QueuedCommand>) {
         let leader = self.leadership.borrow().leader;
         let signed = std::iter::from_fn(|| self.signed.try_recv().ok()).take(QUEUED_MAX);
-        let queued = std::iter::from_fn(|| self.asked.try_recv().ok()).take(QUEUED_MAX);
-        for ask in asks.into_iter().chain(signed).chain(queued) {
+        let queued = std::iter::from_fn(|| self.queue_rx.try_recv().ok()).take(QUEUED_MAX);
+        for waiter in commands.into_iter().chain(signed).chain(queued) {
             let mut draft = Draft::new(&self.image);
-            let outcome = self.core.handle(ask.command, &mut draft, self.clock.now());
-            // The asker may have gone.
-            let _ = ask.answer.send(outcome.lost(leader));
+            let outcome = self.core.handle(waiter.command, &mut draft, self.clock.now());
+            // The caller may have gone.
+            let _ = waiter.reply_tx.send(outcome.lost(leader));
         }
     }
 
     /// Decides all that is queued, and what is due, in one draft.
-    async fn round(&mut self, mut asks: Vec<Ask>) {
+    async fn round(&mut self, mut commands: Vec<QueuedCommand>) {
         let Some(epoch) = self.core.active_epoch() else { return };
         let now = self.clock.now();
         let mut draft = Draft::new(&self.image);
         let mut waiting = Waiting::new();
         // All that is known of brokers' lives comes before any of them is given up.
-        asks.extend(std::iter::from_fn(|| self.signed.try_recv().ok()).take(QUEUED_MAX));
-        let heard: Vec<_> = asks.iter().filter_map(Ask::heartbeat_sender).collect();
+        commands.extend(std::iter::from_fn(|| self.signed.try_recv().ok()).take(QUEUED_MAX));
+        let senders: Vec<_> = commands.iter().filter_map(QueuedCommand::heartbeat_sender).collect();
         loop {
-            for ask in asks.drain(..) {
-                if matches!(ask.command, Command::Submit(SubmitCommand::Manage(_))) {
+            for queued in commands.drain(..) {
+                if matches!(queued.command, Command::Submit(SubmitCommand::Manage(_))) {
                     self.core.set_voters(quorum_driver::voters(&self.quorum, now.wall_ms));
                 }
-                let outcome = match (ask.command, ask.attempt) {
+                let outcome = match (queued.command, queued.attempt) {
                     (Command::Submit(command), Some(attempt)) => {
                         self.core.handle_once(attempt, command, &mut draft, now)
                     }
                     (command, _) => self.core.handle(command, &mut draft, now),
                 };
-                waiting.push((outcome, ask.answer));
+                waiting.push((outcome, queued.reply_tx));
             }
             if draft.bytes() >= ROUND_BYTES || waiting.len() >= ROUND_COMMANDS {
                 break;
             }
-            match self.asked.try_recv() {
-                Ok(ask) => asks.push(ask),
+            match self.queue_rx.try_recv() {
+                Ok(queued) => commands.push(queued),
                 Err(_) => break,
             }
         }
@@ -492,13 +498,13 @@ impl Run {
             }
         }
         self.commit(epoch, draft, waiting).await;
-        self.core.responded(&heard, self.clock.now());
+        self.core.responded(&senders, self.clock.now());
         if self.quorum.voters().len() > 1 && self.core.take_yield(now.mono) {
             tracing::warn!(
                 "Transferring the quorum leadership: another voter may hear the brokers"
             );
             let quorum = Arc::clone(&self.quorum);
-            tokio::spawn(async move { quorum.transfer_leadership(Successor::NextInTurn).await });
+            tokio::spawn(async move { quorum.transfer_leadership(Successor::RoundRobin).await });
         }
         if let Some(voter) = self.core.voter_to_remove()
             && self.removal.as_ref().is_none_or(JoinHandle::is_finished)
@@ -508,7 +514,7 @@ impl Run {
         }
     }
 
-    /// Proposes the draft entry by entry and answers what was decided with it.
+    /// Proposes the draft entry by entry and replies with what was decided with it.
     async fn commit(&mut self, epoch: LeaderEpoch, draft: Draft, waiting: Waiting) {
         let mut reached = self.image.position;
         for entry in draft.into_entries(ROUND_BYTES) {
@@ -523,9 +529,9 @@ impl Run {
                 None => return,
             }
         }
-        for (outcome, answer) in waiting {
-            // The asker may have gone.
-            let _ = answer.send(outcome.settle(&self.image));
+        for (outcome, reply) in waiting {
+            // The caller may have gone.
+            let _ = reply.send(outcome.settle(&self.image));
         }
     }
 
@@ -541,10 +547,10 @@ impl Run {
         };
         tracing::warn!(commands = waiting.len(), "Failed to commit metadata records: {why}");
         self.core.resigned();
-        for (outcome, answer) in waiting {
-            let _ = answer.send(outcome.lost(leader));
+        for (outcome, reply) in waiting {
+            let _ = reply.send(outcome.lost(leader));
         }
-        // If this member leads after all, its next turn begins with the committed image.
+        // If this member leads after all, its next activation begins with the committed image.
         tokio::time::sleep(REACTIVATE_AFTER).await;
         self.leadership.mark_changed();
     }

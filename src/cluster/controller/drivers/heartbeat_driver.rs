@@ -1,4 +1,4 @@
-//! The heartbeats of a registered broker: one stream to the active controller, opened anew at once
+//! The heartbeats of a registered broker: one stream to the active controller, reopened at once
 //! when it breaks or another controller leads (`BrokerLifecycleManager.java`). Uses `base`, `pb`.
 
 use std::time::Duration;
@@ -10,15 +10,15 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
-    carrier_driver::Carrier,
     client_driver::{self, Client, Search},
-    lifecycle_driver::{BrokerState, Granted, Life, named, uuid_bytes},
+    lifecycle_driver::{BrokerState, Granted, LifecycleTask, named, uuid_bytes},
+    transport_driver::ControllerTransport,
 };
 use crate::{
     base::{ErrorCode, NodeId},
     net::resolver,
     pb::controller as pb,
-    quorum::{Leadership, said},
+    quorum::{Leadership, status_text},
     sched::threads,
 };
 
@@ -28,9 +28,9 @@ const CAUGHT_UP_PAUSE: Duration = Duration::from_millis(10);
 const QUICK_PAUSE: Duration = Duration::from_millis(250);
 /// Pause between heartbeats while a controlled shutdown is under way.
 const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
-/// Pause before a controlled shutdown that was refused is asked for again.
+/// Pause before a rejected controlled shutdown is requested again.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
-/// A broker that wishes to stop does so without a controller that is silent for so long.
+/// A broker that wants to stop does so without a controller that is silent for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// It does not wait for that if the quorum's processes have been gone for this time: one of them may
 /// be back soon.
@@ -54,7 +54,7 @@ pub(super) enum Ended {
     Stale,
     /// Another controller leads, if it is known which.
     Moved(Option<i32>),
-    /// The controller does not answer.
+    /// The controller does not respond.
     Silent(String),
     /// The node has gone.
     Nobody,
@@ -68,15 +68,15 @@ struct Stream {
     leadership: watch::Receiver<Leadership>,
 }
 
-impl Life {
+impl LifecycleTask {
     /// Heartbeats until the controller lets the broker go, or does not know it.
     pub(super) async fn beat(&mut self) -> Ended {
         let mut search = Search::default();
         loop {
-            let patience = if self.wished.borrow().shut_down { GONE_AFTER } else { FAR };
-            let far = Instant::now() + patience;
-            let ended = if let Some(carrier) = self.client.carrier().cloned() {
-                self.carried(&*carrier).await
+            let timeout = if self.desired_rx.borrow().shut_down { GONE_AFTER } else { FAR };
+            let far = Instant::now() + timeout;
+            let ended = if let Some(transport) = self.client.transport().cloned() {
+                self.carried(&*transport).await
             } else if let Some((controller, client)) =
                 self.client.next_client(&mut search, far).await
             {
@@ -90,15 +90,15 @@ impl Life {
                 Ended::Moved(leader) => search.moved(leader),
                 Ended::Silent(why) => {
                     search.silent();
-                    if self.said != why {
+                    if self.last_warning != why {
                         tracing::warn!("Failed to send a heartbeat to the controller: {why}");
                     }
-                    self.said = why;
+                    self.last_warning = why;
                 }
                 Ended::Granted | Ended::Stale | Ended::Nobody => return ended,
             }
             let since = *self.silent_since.get_or_insert_with(Instant::now);
-            if !self.wished.borrow().shut_down {
+            if !self.desired_rx.borrow().shut_down {
                 self.silent_since = None;
             } else if since.elapsed() >= SILENCE_MAX {
                 tracing::warn!("No controller responds: skipping the controlled shutdown");
@@ -115,15 +115,15 @@ impl Life {
     }
 
     /// Heartbeats to controllers that are not ours: each is a request.
-    async fn carried(&mut self, carrier: &dyn Carrier) -> Ended {
+    async fn carried(&mut self, transport: &dyn ControllerTransport) -> Ended {
         let interval = self.settings.heartbeat_interval;
-        let mut patience = first_carried_timeout(interval, self.wished.borrow().shut_down);
+        let mut timeout = first_carried_timeout(interval, self.desired_rx.borrow().shut_down);
         loop {
-            let reply = match carrier.heartbeat(self.heartbeat(), patience).await {
+            let reply = match transport.heartbeat(self.heartbeat(), timeout).await {
                 Ok(reply) => reply,
                 Err(e) => return Ended::Silent(e.to_string()),
             };
-            patience = interval;
+            timeout = interval;
             let pause = match self.take_in(&reply) {
                 Ok(pause) => pause,
                 Err(ended) => return ended,
@@ -135,7 +135,7 @@ impl Life {
     }
 
     async fn one_stream(&mut self, controller: NodeId, mut client: Client) -> Ended {
-        let patience = self.settings.heartbeat_interval.max(OPEN_TIMEOUT_MIN);
+        let timeout = self.settings.heartbeat_interval.max(OPEN_TIMEOUT_MIN);
         let mut leadership = self.client.source().leadership();
         leadership.mark_unchanged();
         let (beats, outgoing) = mpsc::channel(1);
@@ -145,14 +145,14 @@ impl Life {
         let _ = beats.try_send(self.heartbeat());
         let opening = client.heartbeat(ReceiverStream::new(outgoing));
         let opened = tokio::select! {
-            opened = tokio::time::timeout(patience, opening) => opened,
+            opened = tokio::time::timeout(timeout, opening) => opened,
             leader = client_driver::moved_from(controller, &mut leadership) => {
                 return Ended::Moved(Some(leader.0));
             }
         };
         let replies = match opened {
             Ok(Ok(opened)) => opened.into_inner(),
-            Ok(Err(status)) => return Ended::Silent(said(&status)),
+            Ok(Err(status)) => return Ended::Silent(status_text(&status)),
             Err(_) => return silent(),
         };
         let mut stream = Stream { controller, beats, replies, leadership };
@@ -169,7 +169,7 @@ impl Life {
             self.client.source().voters().iter().for_each(|voter| resolver::prefetch(&voter.host));
             let next = tokio::select! {
                 next = self.until_next(pause) => next,
-                answer = stream.next() => match answer {
+                response = stream.next() => match response {
                     Ok(_) => Err(Ended::Silent("unexpected heartbeat response".to_owned())),
                     Err(ended) => Err(ended),
                 },
@@ -184,33 +184,34 @@ impl Life {
     }
 
     fn heartbeat(&mut self) -> pb::HeartbeatRequest {
-        (self.told, self.sent) = (*self.published.borrow(), Instant::now());
+        (self.reported, self.sent) = (*self.published.borrow(), Instant::now());
         let is_stuck = threads::is_stuck();
         if is_stuck {
             // The controller will elect others at once, and requests may resume before it responds.
             self.lease.send_replace(None);
         }
-        let wishes = self.wished.borrow();
-        let cordoned = wishes.cordoned_dirs.as_ref().filter(|_| self.caught_up);
+        let desired = self.desired_rx.borrow();
+        let cordoned = desired.cordoned_dirs.as_ref().filter(|_| self.caught_up);
         pb::HeartbeatRequest {
             broker_id: self.settings.node_id.0,
             broker_epoch: *self.epoch.borrow(),
-            metadata_offset: self.told,
-            want_fence: !wishes.ready || is_stuck,
-            want_shut_down: wishes.shut_down,
-            offline_log_dirs: uuid_bytes(&wishes.offline_dirs),
+            metadata_offset: self.reported,
+            want_fence: !desired.ready || is_stuck,
+            want_shut_down: desired.shut_down,
+            offline_log_dirs: uuid_bytes(&desired.offline_dirs),
             cordoned_log_dirs: cordoned.map(|ids| pb::DirList { ids: uuid_bytes(ids) }),
-            force_shut_down: wishes.force,
-            report_version: wishes.report_version,
-            report: (wishes.report_version != self.confirmed_report).then(|| wishes.report.clone()),
-            witness: wishes.witness.clone(),
+            force_shut_down: desired.force,
+            report_version: desired.report_version,
+            report: (desired.report_version != self.confirmed_report)
+                .then(|| desired.report.clone()),
+            witness: desired.witness.clone(),
             // Controllers of 0.6.0 read both.
             hands_over: true,
             confirms_reverts: true,
         }
     }
 
-    /// Moves on by an answer; the pause before the next heartbeat.
+    /// Handles a reply; the pause before the next heartbeat.
     fn take_in(&mut self, reply: &pb::HeartbeatReply) -> Result<Duration, Ended> {
         let interval = self.settings.heartbeat_interval;
         match named(reply.error) {
@@ -223,16 +224,16 @@ impl Life {
             }
         }
         self.silent_since = None;
-        self.answered.send_replace(Some(Instant::now()));
+        self.last_response.send_replace(Some(Instant::now()));
         self.renew_lease(reply);
         if !reply.wanted_leaders.is_empty() {
             self.wanted_leaders.send_replace(reply.wanted_leaders.clone());
         }
-        self.dirs_are_told();
+        self.mark_dirs_reported();
         self.confirmed_report = reply.report_version;
         let (shut_down, forced) = {
-            let wishes = self.wished.borrow();
-            (wishes.shut_down, wishes.force)
+            let desired = self.desired_rx.borrow();
+            (desired.shut_down, desired.force)
         };
         if shut_down {
             return self.take_in_shutdown(reply, forced);
@@ -251,7 +252,7 @@ impl Life {
 
     fn pause(&self) -> Duration {
         let interval = self.settings.heartbeat_interval;
-        let is_ours = self.client.carrier().is_none();
+        let is_ours = self.client.transport().is_none();
         let has_peers = is_ours && self.client.source().image().brokers().iter().nth(1).is_some();
         if has_peers { QUICK_PAUSE.min(interval) } else { interval }
     }
@@ -279,22 +280,22 @@ impl Life {
             self.state.send_replace(BrokerState::PendingControlledShutdown);
             return Ok(SHUTDOWN_PAUSE.min(interval));
         };
-        if self.said != *why {
+        if self.last_warning != *why {
             tracing::warn!("Controlled shutdown is waiting: {why}");
-            self.said.clone_from(why);
+            self.last_warning.clone_from(why);
         }
         Ok(REFUSED_PAUSE.min(interval))
     }
 
-    /// The heartbeat that was just answered told of these directories: one that failed since is
-    /// told of at once, as the wish has changed.
-    fn dirs_are_told(&mut self) {
-        let changed = self.wished.has_changed().unwrap_or(false);
-        let dirs = self.wished.borrow().offline_dirs.clone();
+    /// The heartbeat that was just acknowledged reported these directories: one that failed since
+    /// is reported at once, as the desired state has changed.
+    fn mark_dirs_reported(&mut self) {
+        let changed = self.desired_rx.has_changed().unwrap_or(false);
+        let dirs = self.desired_rx.borrow().offline_dirs.clone();
         if !changed {
-            self.told_dirs.send_if_modified(|told| {
-                let news = *told != dirs;
-                *told = dirs;
+            self.reported_dirs.send_if_modified(|reported| {
+                let news = *reported != dirs;
+                *reported = dirs;
                 news
             });
         }
@@ -317,7 +318,7 @@ impl Life {
     /// controller.
     async fn until_next(&mut self, pause: Duration) -> Result<(), Ended> {
         let registered = *self.epoch.borrow();
-        let behind = self.told < registered;
+        let behind = self.reported < registered;
         let caught_up = async {
             if !behind || self.published.wait_for(|at| *at >= registered).await.is_err() {
                 std::future::pending::<()>().await;
@@ -326,23 +327,23 @@ impl Life {
         tokio::select! {
             () = tokio::time::sleep(pause) => Ok(()),
             () = caught_up => Ok(()),
-            changed = self.wished.changed() => changed.map_err(|_| Ended::Nobody),
+            changed = self.desired_rx.changed() => changed.map_err(|_| Ended::Nobody),
         }
     }
 }
 
 impl Stream {
-    /// The next answer, unless the stream breaks or another controller is heard to lead.
+    /// The next reply, unless the stream breaks or another controller is heard to lead.
     async fn next(&mut self) -> Result<pb::HeartbeatReply, Ended> {
-        let asked = self.controller;
+        let target = self.controller;
         tokio::select! {
             biased;
-            answer = self.replies.message() => match answer {
+            response = self.replies.message() => match response {
                 Ok(Some(reply)) => Ok(reply),
                 Ok(None) => Err(Ended::Silent("the controller closed the stream".to_owned())),
-                Err(status) => Err(Ended::Silent(said(&status))),
+                Err(status) => Err(Ended::Silent(status_text(&status))),
             },
-            leader = client_driver::moved_from(asked, &mut self.leadership) => {
+            leader = client_driver::moved_from(target, &mut self.leadership) => {
                 Err(Ended::Moved(Some(leader.0)))
             }
         }

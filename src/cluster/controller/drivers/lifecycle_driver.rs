@@ -68,9 +68,9 @@ pub struct BrokerSettings {
     pub registration_timeout: Duration,
 }
 
-/// What the node asks of the life cycle.
+/// The node's desired lifecycle state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Wishes {
+pub(super) struct DesiredState {
     pub(super) ready: bool,
     pub(super) shut_down: bool,
     pub(super) force: bool,
@@ -95,11 +95,11 @@ pub struct Granted {
 pub struct BrokerLifecycle {
     state: watch::Receiver<BrokerState>,
     epoch: watch::Receiver<i64>,
-    told_dirs: watch::Receiver<Vec<Uuid>>,
-    answered: watch::Receiver<Option<Instant>>,
+    reported_dirs: watch::Receiver<Vec<Uuid>>,
+    last_response: watch::Receiver<Option<Instant>>,
     lease: watch::Receiver<Option<Granted>>,
     wanted_leaders: watch::Receiver<Vec<pb::WantedLeader>>,
-    wishes: watch::Sender<Wishes>,
+    desired: watch::Sender<DesiredState>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -114,32 +114,33 @@ impl BrokerLifecycle {
     ) -> Self {
         let (state_tx, state) = watch::channel(BrokerState::Starting);
         let (epoch_tx, epoch) = watch::channel(-1);
-        let (wishes, wished) = watch::channel(Wishes { report_version: 1, ..Wishes::default() });
-        let (told_tx, told_dirs) = watch::channel(Vec::new());
-        let (answered_tx, answered) = watch::channel(None);
+        let (desired, desired_rx) =
+            watch::channel(DesiredState { report_version: 1, ..DesiredState::default() });
+        let (reported_tx, reported_dirs) = watch::channel(Vec::new());
+        let (responded_tx, last_response) = watch::channel(None);
         let (lease_tx, lease) = watch::channel(None);
         let (wanted_tx, wanted_leaders) = watch::channel(Vec::new());
-        let life = Life {
+        let lifecycle = LifecycleTask {
             settings,
             client,
             published,
-            wished,
+            desired_rx,
             state: state_tx,
             epoch: epoch_tx,
-            told_dirs: told_tx,
-            answered: answered_tx,
+            reported_dirs: reported_tx,
+            last_response: responded_tx,
             lease: lease_tx,
             wanted_leaders: wanted_tx,
             sent: Instant::now(),
-            told: -1,
+            reported: -1,
             confirmed_report: 0,
             caught_up: false,
             fenced: false,
             silent_since: None,
-            said: String::new(),
+            last_warning: String::new(),
         };
-        let task = Mutex::new(Some(threads::control().spawn(life.run())));
-        Self { state, epoch, told_dirs, answered, lease, wanted_leaders, wishes, task }
+        let task = Mutex::new(Some(threads::control().spawn(lifecycle.run())));
+        Self { state, epoch, reported_dirs, last_response, lease, wanted_leaders, desired, task }
     }
 
     /// Follows the state.
@@ -162,28 +163,28 @@ impl BrokerLifecycle {
 
     /// The node can serve: from here on it asks to be unfenced.
     pub fn set_ready(&self) {
-        self.wishes.send_if_modified(|w| !std::mem::replace(&mut w.ready, true));
+        self.desired.send_if_modified(|w| !std::mem::replace(&mut w.ready, true));
     }
 
     /// These log directories have failed. A directory never comes back before a restart.
     pub fn set_offline_dirs(&self, dirs: Vec<Uuid>) {
-        self.wishes.send_if_modified(|w| {
+        self.desired.send_if_modified(|w| {
             let changed = w.offline_dirs != dirs;
             w.offline_dirs = dirs;
             changed
         });
     }
 
-    /// Follows the failed directories that the controller has been told of.
+    /// Follows the failed directories reported to the controller.
     #[must_use]
-    pub fn told_offline_dirs(&self) -> watch::Receiver<Vec<Uuid>> {
-        self.told_dirs.clone()
+    pub fn reported_offline_dirs(&self) -> watch::Receiver<Vec<Uuid>> {
+        self.reported_dirs.clone()
     }
 
-    /// Follows when the active controller last answered a heartbeat; `None` before the first.
+    /// Follows when the active controller last responded to a heartbeat; `None` before the first.
     #[must_use]
-    pub fn answered(&self) -> watch::Receiver<Option<Instant>> {
-        self.answered.clone()
+    pub fn last_response(&self) -> watch::Receiver<Option<Instant>> {
+        self.last_response.clone()
     }
 
     /// Follows the leader lease; `None` while this broker is fenced or has no heartbeat stream.
@@ -195,7 +196,7 @@ impl BrokerLifecycle {
     /// These log directories take no new replicas (KIP-1066). Not said before the first call.
     pub fn set_cordoned_dirs(&self, mut dirs: Vec<Uuid>) {
         dirs.sort_unstable();
-        self.wishes.send_if_modified(|w| {
+        self.desired.send_if_modified(|w| {
             let changed = w.cordoned_dirs.as_ref() != Some(&dirs);
             w.cordoned_dirs = Some(dirs);
             changed
@@ -204,7 +205,7 @@ impl BrokerLifecycle {
 
     /// Sets the replica report. The controller gets a changed one at once.
     pub fn set_replica_report(&self, report: pb::ReplicaReport) {
-        self.wishes.send_if_modified(|w| {
+        self.desired.send_if_modified(|w| {
             let changed = w.report != report;
             w.report = report;
             w.report_version += u64::from(changed);
@@ -219,7 +220,7 @@ impl BrokerLifecycle {
             |(id, epoch): &(NodeId, i64)| pb::IsrMember { broker_id: id.0, broker_epoch: *epoch };
         let report =
             silent.map(|all| pb::WitnessReport { silent: all.iter().map(member).collect() });
-        self.wishes.send_if_modified(|w| {
+        self.desired.send_if_modified(|w| {
             let changed = w.witness != report;
             w.witness = report;
             changed
@@ -228,21 +229,21 @@ impl BrokerLifecycle {
 
     /// Makes the next heartbeat come at once: somebody waits for how far this broker has read.
     pub fn report(&self) {
-        self.wishes.send_modify(|_| {});
+        self.desired.send_modify(|_| {});
     }
 
     /// Asks the controller to move what this broker leads. It may stop when the state is
     /// [`BrokerState::ShuttingDown`]. Not registered, that is at once. While partitions would fall
-    /// below `min.insync.replicas` by it, the controller refuses, which is said in the log, and is
-    /// asked again.
+    /// below `min.insync.replicas` by it, the controller rejects it, which is logged, and
+    /// the request is retried.
     pub fn begin_controlled_shutdown(&self) {
-        self.wishes.send_if_modified(|w| !std::mem::replace(&mut w.shut_down, true));
+        self.desired.send_if_modified(|w| !std::mem::replace(&mut w.shut_down, true));
     }
 
     /// As [`BrokerLifecycle::begin_controlled_shutdown`], whatever falls below
     /// `min.insync.replicas`.
     pub fn force_controlled_shutdown(&self) {
-        self.wishes.send_modify(|w| (w.shut_down, w.force) = (true, true));
+        self.desired.send_modify(|w| (w.shut_down, w.force) = (true, true));
     }
 
     fn take_task(&self) -> Option<JoinHandle<()>> {
@@ -258,7 +259,7 @@ impl BrokerLifecycle {
         }
     }
 
-    /// Follows the handovers that the controller asks for. It repeats those that a reader misses.
+    /// Follows the handovers that the controller requests. It repeats those that a reader misses.
     #[must_use]
     pub fn wanted_leaders(&self) -> watch::Receiver<Vec<pb::WantedLeader>> {
         self.wanted_leaders.clone()
@@ -274,38 +275,38 @@ impl Drop for BrokerLifecycle {
 }
 
 /// What the running task has.
-pub(super) struct Life {
+pub(super) struct LifecycleTask {
     pub(super) settings: BrokerSettings,
     pub(super) client: ControllerClient,
     pub(super) published: watch::Receiver<Offset>,
-    pub(super) wished: watch::Receiver<Wishes>,
+    pub(super) desired_rx: watch::Receiver<DesiredState>,
     pub(super) state: watch::Sender<BrokerState>,
     pub(super) epoch: watch::Sender<i64>,
-    pub(super) told_dirs: watch::Sender<Vec<Uuid>>,
-    pub(super) answered: watch::Sender<Option<Instant>>,
+    pub(super) reported_dirs: watch::Sender<Vec<Uuid>>,
+    pub(super) last_response: watch::Sender<Option<Instant>>,
     pub(super) lease: watch::Sender<Option<Granted>>,
     pub(super) wanted_leaders: watch::Sender<Vec<pb::WantedLeader>>,
     /// When the last heartbeat was sent.
     pub(super) sent: Instant,
     /// The offset that the last heartbeat named.
-    pub(super) told: Offset,
+    pub(super) reported: Offset,
     /// The version of the replica report that the controller holds.
     pub(super) confirmed_report: u64,
     /// The controller has said that this registration caught up.
     pub(super) caught_up: bool,
     /// The controller has fenced this broker after it had let it in.
     pub(super) fenced: bool,
-    /// Since when no controller answers the wish to shut down.
+    /// Since when no controller responds to the shutdown request.
     pub(super) silent_since: Option<Instant>,
     /// What was complained of last: not to be said twice.
-    pub(super) said: String,
+    pub(super) last_warning: String,
 }
 
 pub(super) fn uuid_bytes(ids: &[Uuid]) -> Vec<Bytes> {
     ids.iter().map(|id| Bytes::copy_from_slice(&id.0)).collect()
 }
 
-impl Life {
+impl LifecycleTask {
     async fn run(mut self) {
         let mut deadline = Instant::now().checked_add(self.settings.registration_timeout);
         while let Some(epoch) = self.register(deadline).await {
@@ -334,7 +335,7 @@ impl Life {
 
     fn registration(&self) -> SubmitCommand {
         let s = &self.settings;
-        let offline = self.wished.borrow().offline_dirs.clone();
+        let offline = self.desired_rx.borrow().offline_dirs.clone();
         let mut log_dirs = s.log_dirs.clone();
         log_dirs.retain(|dir| !offline.contains(dir));
         log_dirs.sort_unstable();
@@ -376,13 +377,15 @@ impl Life {
                     }
                 }
                 // It keeps trying, as the decommission can be cancelled.
-                Err(Unregistered::Decommissioned(why)) if why != self.said => {
+                Err(Unregistered::Decommissioned(why)) if why != self.last_warning => {
                     tracing::warn!("Not registering again: {why}");
-                    self.said = why;
+                    self.last_warning = why;
                 }
-                Err(Unregistered::IdInUse(why) | Unregistered::Other(why)) if why != self.said => {
+                Err(Unregistered::IdInUse(why) | Unregistered::Other(why))
+                    if why != self.last_warning =>
+                {
                     tracing::error!("Failed to register with the controller: {why}");
-                    self.said = why;
+                    self.last_warning = why;
                 }
                 Err(_) => {}
             }
@@ -394,12 +397,12 @@ impl Life {
     /// `None` if the node shuts down.
     async fn register_once(&mut self, left: Duration) -> Option<Result<i64, Unregistered>> {
         let submitted = self.client.submit(self.registration(), left);
-        let mut wished = self.wished.clone();
-        let answer = tokio::select! {
-            answer = submitted => answer,
-            _ = wished.wait_for(|w| w.shut_down) => return None,
+        let mut desired_rx = self.desired_rx.clone();
+        let response = tokio::select! {
+            response = submitted => response,
+            _ = desired_rx.wait_for(|w| w.shut_down) => return None,
         };
-        let reply = match answer {
+        let reply = match response {
             Ok(reply) => reply,
             Err(e) => return Some(Err(Unregistered::Other(self.client.explain(&e)))),
         };

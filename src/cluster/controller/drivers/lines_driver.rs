@@ -21,7 +21,7 @@ use crate::{
     net::dial,
 };
 
-/// An address that does not answer within this time proves nothing.
+/// An address that does not respond within this time proves nothing.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
 /// A broker without a stream is dialled again and again until it has one, or its session ends:
 /// after this pause first, for a process that dies closes its connections before its listeners, then
@@ -56,7 +56,7 @@ impl Lines {
     }
 
     /// A heartbeat of the broker's incarnation came by the stream, and was not refused.
-    pub(super) fn heard(&self, broker: NodeId, epoch: i64, stream: u64) {
+    pub(super) fn record_heartbeat(&self, broker: NodeId, epoch: i64, stream: u64) {
         let mut up = self.up();
         if up.get(&broker).is_none_or(|u| u.stream <= stream) {
             up.insert(broker, Up { stream, epoch });
@@ -155,10 +155,10 @@ mod tests {
     fn an_older_stream_that_ends_is_no_loss() {
         let lines = Lines::default();
         let (first, second) = (lines.number(), lines.number());
-        lines.heard(NODE, 5, first);
-        lines.heard(NODE, 5, second);
+        lines.record_heartbeat(NODE, 5, first);
+        lines.record_heartbeat(NODE, 5, second);
         assert!(!lines.ended(NODE, first), "the second is up");
-        lines.heard(NODE, 5, first);
+        lines.record_heartbeat(NODE, 5, first);
         assert!(lines.is_up(NODE, 5) && !lines.is_up(NODE, 4));
         assert!(lines.ended(NODE, second));
         assert!(!lines.is_up(NODE, 5) && !lines.ended(NODE, second));

@@ -1,5 +1,5 @@
-//! What is asked of the quorum's member and not of the controller: its description, and changes of
-//! its voters. Only the leader answers. Uses `quorum`.
+//! Requests for the quorum's member and not for the controller: its description, and changes of
+//! its voters. Only the leader responds. Uses `quorum`.
 
 use std::{cmp::Ordering, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Uuid},
     controller::{
         balance::{VoterState, Voters},
-        command::{Outcome, Refusal, Reply, SubmitBody, SubmitCommand},
+        command::{ApiError, Outcome, Reply, SubmitBody, SubmitCommand},
     },
     metadata::features::KRAFT_VERSION,
     pb::controller as pb,
@@ -27,12 +27,12 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
 /// The level of `kraft.version` at which voters are recorded and may change.
 const RECORDED_VOTERS: i32 = 1;
 
-/// The answer to `command`, or `command` itself if it is for the controller.
+/// The reply to `command`, or `command` itself if it is for the controller.
 ///
 /// # Errors
 /// A command for the controller, given back.
 #[expect(clippy::result_large_err, reason = "most commands are given back, and need no box")]
-pub(super) async fn answer(
+pub(super) async fn handle_command(
     quorum: &Quorum,
     command: SubmitCommand,
 ) -> Result<pb::SubmitReply, SubmitCommand> {
@@ -57,7 +57,7 @@ pub(super) async fn answer(
     };
     let reply = match done {
         Ok(body) => Outcome::submit(0, None, body),
-        Err(refusal) => Outcome::refused(&refusal),
+        Err(error) => Outcome::refused(&error),
     };
     Ok(match reply.settle(&quorum.image()) {
         Reply::Submit(reply) => reply,
@@ -133,8 +133,8 @@ fn described(quorum: QuorumDescription) -> pb::DescribeQuorumReply {
     }
 }
 
-/// Has the voters changed. Nothing but what [`answer`] lets through comes here.
-async fn change(quorum: &Quorum, command: SubmitCommand) -> Result<(), Refusal> {
+/// Has the voters changed. Nothing but what [`handle_command`] lets through comes here.
+async fn change(quorum: &Quorum, command: SubmitCommand) -> Result<(), ApiError> {
     let done = match command {
         SubmitCommand::AddVoter(c) => {
             let within = Duration::from_millis(u64::try_from(c.timeout_ms).unwrap_or(0));
@@ -149,9 +149,9 @@ async fn change(quorum: &Quorum, command: SubmitCommand) -> Result<(), Refusal> 
             let key = voter_key(c.id, &c.directory_id);
             quorum.update_voter(key, &endpoints(c.endpoints)?, CHANGE_MAX).await
         }
-        _ => return Err(Refusal::bare(ErrorCode::InvalidRequest)),
+        _ => return Err(ApiError::bare(ErrorCode::InvalidRequest)),
     };
-    done.map_err(|e| Refusal::new(code(&e), e.to_string()))
+    done.map_err(|e| ApiError::new(code(&e), e.to_string()))
 }
 
 fn voter_key(id: i32, directory_id: &[u8]) -> VoterKey {
@@ -159,11 +159,11 @@ fn voter_key(id: i32, directory_id: &[u8]) -> VoterKey {
     VoterKey { id: NodeId(id), directory_id }
 }
 
-fn endpoints(endpoints: Vec<pb::Endpoint>) -> Result<Vec<ControllerEndpoint>, Refusal> {
+fn endpoints(endpoints: Vec<pb::Endpoint>) -> Result<Vec<ControllerEndpoint>, ApiError> {
     let endpoint = |e: pb::Endpoint| {
         let port = u16::try_from(e.port).map_err(|_| {
             let text = format!("Port {} of listener {} is above 65535.", e.port, e.name);
-            Refusal::new(ErrorCode::InvalidRequest, text)
+            ApiError::new(ErrorCode::InvalidRequest, text)
         })?;
         Ok(ControllerEndpoint { name: e.name, host: e.host, port })
     };
@@ -172,10 +172,10 @@ fn endpoints(endpoints: Vec<pb::Endpoint>) -> Result<Vec<ControllerEndpoint>, Re
 
 /// A voter that speaks to the leader of another epoch, or cannot do what the quorum does
 /// (`UpdateVoterHandler`).
-fn check_update(c: &pb::UpdateVoter, epoch: LeaderEpoch) -> Result<(), Refusal> {
+fn check_update(c: &pb::UpdateVoter, epoch: LeaderEpoch) -> Result<(), ApiError> {
     match c.epoch.cmp(&epoch) {
-        Ordering::Less => return Err(Refusal::bare(ErrorCode::FencedLeaderEpoch)),
-        Ordering::Greater => return Err(Refusal::bare(ErrorCode::UnknownLeaderEpoch)),
+        Ordering::Less => return Err(ApiError::bare(ErrorCode::FencedLeaderEpoch)),
+        Ordering::Greater => return Err(ApiError::bare(ErrorCode::UnknownLeaderEpoch)),
         Ordering::Equal => {}
     }
     let range = c.kraft_version.clone().unwrap_or_default();
@@ -184,14 +184,14 @@ fn check_update(c: &pb::UpdateVoter, epoch: LeaderEpoch) -> Result<(), Refusal> 
             "The voter supports {KRAFT_VERSION} {} to {}, but the quorum has {RECORDED_VOTERS}.",
             range.min, range.max
         );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     }
     Ok(())
 }
 
 fn code(e: &VoterChangeError) -> ErrorCode {
     match e {
-        // The asker looks for the leader.
+        // The caller looks for the leader.
         VoterChangeError::NotLeader { .. } => ErrorCode::NotController,
         VoterChangeError::Duplicate(_) => ErrorCode::DuplicateVoter,
         VoterChangeError::NotFound(_) | VoterChangeError::OnlyVoter(_) => ErrorCode::VoterNotFound,

@@ -1,6 +1,6 @@
-//! A controller tells the active controller where it listens and what it supports, and again
-//! whenever the cluster knows another life of it (`ControllerRegistrationManager.java`). Uses
-//! `base`, `metadata`, `pb`.
+//! A controller reports to the active controller where it listens and what it supports, and again
+//! whenever the cluster knows another incarnation of it (`ControllerRegistrationManager.java`).
+//! Uses `base`, `metadata`, `pb`.
 
 use std::time::Duration;
 
@@ -58,16 +58,16 @@ impl ControllerRegistration {
 async fn keep(settings: ControllerSettings, client: ControllerClient) {
     let Subscription { mut image, mut updates } = client.source().subscribe();
     // What was complained of last: not to be said twice.
-    let mut said = String::new();
+    let mut last_warning = String::new();
     loop {
         let due =
             !is_registered(&settings, &image) && image.features().metadata_version().is_some();
         if due
             && let Err(why) = register(&settings, &client).await
-            && why != said
+            && why != last_warning
         {
             tracing::info!("This controller is not registered yet: {why}");
-            said = why;
+            last_warning = why;
         }
         // After a success the record is on its way here.
         let again = sleep(AGAIN);

@@ -94,7 +94,7 @@ impl Line {
         let (broker, epoch) = (NodeId(request.broker_id), request.broker_epoch);
         let reply = self.controller.heartbeat(request).await;
         if reply.error == i32::from(ErrorCode::None.code()) {
-            self.controller.lines().heard(broker, epoch, self.number);
+            self.controller.lines().record_heartbeat(broker, epoch, self.number);
             self.sender = Some((broker, epoch, reply.should_shut_down));
         }
         Some(reply)

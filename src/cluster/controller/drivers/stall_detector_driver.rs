@@ -1,5 +1,6 @@
 //! Notices when this process stood still (a stopped process, a paused machine): a task notes the time,
-//! so that the controller can tell before it takes the silence of brokers for theirs. Uses `base`.
+//! so that the controller can notice before it takes the silence of brokers for theirs. Uses
+//! `base`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,8 +23,8 @@ struct Beat {
 #[derive(Debug)]
 pub(super) struct StallDetector {
     last: watch::Receiver<Beat>,
-    /// The last resumption that was told.
-    told: Mono,
+    /// The last resumption that was reported.
+    reported: Mono,
     task: JoinHandle<()>,
 }
 
@@ -39,15 +40,15 @@ impl StallDetector {
                 beats.send_modify(|b| *b = b.next(now));
             }
         });
-        Self { last, told: now, task }
+        Self { last, reported: now, task }
     }
 
-    /// Whether the process stood still since this was last asked, as far as is known at `now`.
+    /// Whether the process stood still since the last call, as far as is known at `now`.
     pub(super) fn stood_still(&mut self, now: Mono) -> bool {
         let last = *self.last.borrow();
-        // The task may not have had its turn yet.
+        // The task may not have run yet.
         let known = last.next(now).resumed;
-        std::mem::replace(&mut self.told, known) != known
+        std::mem::replace(&mut self.reported, known) != known
     }
 }
 

@@ -10,14 +10,14 @@ use crate::{
         backlog::Task,
         brokers::reports::Fitness,
         command::{Outcome, SubmitBody},
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{LeaderRecoveryState, PartitionRegistration, Record},
     pb::controller as pb,
 };
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn alter_partition(&mut self, c: &pb::AlterPartition) -> Outcome {
         let sender = NodeId(c.broker_id);
         let body = match self.broker_at(sender, c.broker_epoch) {

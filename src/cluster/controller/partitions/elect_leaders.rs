@@ -1,13 +1,13 @@
-//! ElectLeaders (KIP-460): elections that an operator asks for
+//! ElectLeaders (KIP-460): elections that an operator requests
 //! (`ReplicationControlManager.electLeaders`).
 
 use super::{Election, elections::Effect, handover};
 use crate::{
     base::{ErrorCode, PartitionId},
     controller::{
-        command::{Outcome, Refusal, SubmitBody, partition_result},
+        command::{ApiError, Outcome, SubmitBody, partition_result},
+        context::CommandContext,
         index::is_imbalanced,
-        turn::Turn,
     },
     metadata::Record,
     pb::controller as pb,
@@ -20,14 +20,14 @@ enum Wanted {
     Unclean,
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn elect_leaders(&mut self, c: &pb::ElectLeaders) -> Outcome {
         let wanted = match c.election_type {
             0 => Wanted::Preferred,
             1 => Wanted::Unclean,
             other => {
                 let text = format!("Unknown election type {other}");
-                return Outcome::refused(&Refusal::new(ErrorCode::InvalidRequest, text));
+                return Outcome::refused(&ApiError::new(ErrorCode::InvalidRequest, text));
             }
         };
         let topics = if c.all { self.elect_everywhere(wanted) } else { self.elect_in(c, wanted) };
@@ -73,8 +73,8 @@ impl Turn<'_> {
         topic: &str,
         partition: PartitionId,
         wanted: Wanted,
-    ) -> Result<(), Refusal> {
-        let unknown = |text| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
+    ) -> Result<(), ApiError> {
+        let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let Some(found) = self.image().topics().by_name(topic) else {
             return Err(unknown(format!("No such topic as {topic}")));
         };
@@ -87,7 +87,7 @@ impl Turn<'_> {
         };
         if !needed {
             let text = "Leader election not needed for topic partition.";
-            return Err(Refusal::new(ErrorCode::ElectionNotNeeded, text));
+            return Err(ApiError::new(ErrorCode::ElectionNotNeeded, text));
         }
         let (election, code, text) = match wanted {
             Wanted::Preferred => (
@@ -103,7 +103,7 @@ impl Turn<'_> {
         };
         let rules = self.rules(found, election);
         let change = self.changed(found, partition, rules, Effect::default());
-        let change = change.ok_or_else(|| Refusal::new(code, text))?;
+        let change = change.ok_or_else(|| ApiError::new(code, text))?;
         if let Some(successor) = self.defer_to_leader(&change) {
             return Err(handover::awaits(successor));
         }

@@ -8,8 +8,8 @@ use crate::{
     base::{NodeId, PartitionId, Uuid},
     controller::{
         backlog::Task,
+        context::CommandContext,
         index::{PartitionKey, is_imbalanced},
-        turn::Turn,
     },
     metadata::{
         BrokerRegistration, PartitionRegistration, Record, Topic,
@@ -39,7 +39,7 @@ impl Effect {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn rules(&self, topic: &Topic, election: Election) -> Rules {
         let factor = topic.partitions.head().map_or(1, |p| p.replicas.len());
         Rules {
@@ -50,7 +50,7 @@ impl Turn<'_> {
         }
     }
 
-    /// The election that a topic's configuration asks for.
+    /// The election that a topic's configuration selects.
     pub(in crate::controller) fn usual_election(&self, topic: &str) -> Election {
         if self.unclean_election(topic) { Election::Unclean } else { Election::Online }
     }
@@ -169,7 +169,7 @@ impl Turn<'_> {
         self.affect(self.in_isr_or_elr_of(broker.id), Effect::removes(broker.id));
     }
 
-    /// An incarnation has ended, as its successor tells.
+    /// An incarnation has ended, as its successor reports.
     pub(in crate::controller) fn incarnation_ended(&mut self, broker: NodeId, clean: bool) {
         // Without ELR the last member stays in the ISR. Registration is retried until no work is
         // left, so partitions that would not change must not count as work.

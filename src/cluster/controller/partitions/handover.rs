@@ -19,9 +19,9 @@ use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, NodeId},
     controller::{
         backlog::SLICE,
-        command::{Outcome, Refusal, SubmitBody, error_fields},
+        command::{ApiError, Outcome, SubmitBody, error_fields},
+        context::{CommandContext, uuid_of},
         index::PartitionKey,
-        turn::{Turn, uuid_of},
     },
     metadata::{
         BrokerRegistration, PartitionRegistration, Record, Topic, record::PartitionChange,
@@ -126,15 +126,15 @@ fn mark_behind(key: PartitionKey, p: &PartitionRegistration, behind: &[i32]) -> 
 }
 
 /// The result of a request that waits for `successor`. It stands if that never catches up.
-pub(super) fn awaits(successor: NodeId) -> Refusal {
+pub(super) fn awaits(successor: NodeId) -> ApiError {
     let text = format!(
         "Broker {successor} has not caught up with the leader, which keeps the partition so that \
          no acknowledged record is lost. Check that broker's log and its connection to the leader."
     );
-    Refusal::new(AWAITS_HANDOVER, text)
+    ApiError::new(AWAITS_HANDOVER, text)
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Whether a running broker has yet to hand over a partition.
     pub(in crate::controller) fn awaits_handovers(&self) -> bool {
         let mut all = self.handovers.by_leader.iter();
@@ -168,7 +168,7 @@ impl Turn<'_> {
         Some(successor)
     }
 
-    /// What the response to a heartbeat of `broker` asks for.
+    /// What the response to a heartbeat of `broker` requests.
     pub(in crate::controller) fn wanted_leaders(
         &mut self,
         broker: &BrokerRegistration,
@@ -206,7 +206,7 @@ impl Turn<'_> {
     pub(in crate::controller) fn hand_over(&mut self, c: &pb::HandOver) -> Outcome {
         let sender = match self.broker_at(NodeId(c.broker_id), c.broker_epoch) {
             Ok(sender) => sender,
-            Err(refusal) => return Outcome::refused(&refusal),
+            Err(rejection) => return Outcome::refused(&rejection),
         };
 
         let results = c.partitions.iter().map(|item| {
@@ -221,13 +221,13 @@ impl Turn<'_> {
         &mut self,
         sender: &BrokerRegistration,
         item: &pb::HandOverItem,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let key = (uuid_of(&item.topic_id), item.partition);
-        let unknown = || Refusal::bare(ErrorCode::UnknownTopicId);
+        let unknown = || ApiError::bare(ErrorCode::UnknownTopicId);
         let topic = self.image().topics().by_id(key.0).ok_or_else(unknown)?;
         let p = topic.partition(key.1).ok_or_else(unknown)?;
         let epochs = (item.leader_epoch, item.partition_epoch);
-        super::alter_partition::check_epochs(sender.id, p, epochs).map_err(Refusal::bare)?;
+        super::alter_partition::check_epochs(sender.id, p, epochs).map_err(ApiError::bare)?;
 
         if !item.behind.is_empty() {
             let change = mark_behind(key, p, &item.behind);
@@ -238,7 +238,7 @@ impl Turn<'_> {
         let Some(change) = self.confirmed_change(topic, p, item) else {
             self.draft.push(Record::PartitionChange(PartitionChange::of(key.0, key.1)));
             let text = "a broker has restarted, is stopping, or has a full, stalled or corrupt log";
-            return Err(Refusal::new(ErrorCode::IneligibleReplica, text));
+            return Err(ApiError::new(ErrorCode::IneligibleReplica, text));
         };
 
         self.draft.push(Record::PartitionChange(change));

@@ -1,6 +1,6 @@
 //! How one partition changes: leader election, the in-sync set, eligible leader replicas (KIP-966),
-//! the end of a reassignment, epochs. A pure function from a partition and wishes to a record
-//! (`PartitionChangeBuilder.java`). Uses `metadata`.
+//! the end of a reassignment, epochs. A pure function from a partition and a desired state to a
+//! record (`PartitionChangeBuilder.java`). Uses `metadata`.
 
 mod alter_partition;
 mod elect_leaders;
@@ -60,7 +60,7 @@ struct Advice {
     recovery: Recovery,
 }
 
-/// Wishes for one partition; what is not wished for stays.
+/// The desired state of one partition; what is not set stays.
 pub(super) struct ChangeBuilder<'a> {
     partition: &'a PartitionRegistration,
     rules: Rules,
@@ -152,7 +152,7 @@ impl<'a> ChangeBuilder<'a> {
         self
     }
 
-    /// The record that makes the wishes true; `None` if they are.
+    /// The record that reaches the desired state; `None` if it is reached.
     pub(super) fn build(
         mut self,
         topic_id: Uuid,

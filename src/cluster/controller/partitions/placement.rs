@@ -7,7 +7,7 @@ use rand::{RngExt as _, rngs::StdRng, seq::SliceRandom as _};
 
 use crate::{
     base::{ErrorCode, NodeId},
-    controller::command::Refusal,
+    controller::command::ApiError,
 };
 
 /// A broker that may get replicas.
@@ -79,8 +79,8 @@ pub(in crate::controller) struct Placer<'a> {
     offset: usize,
 }
 
-fn refuse(text: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidReplicationFactor, text)
+fn refuse(text: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidReplicationFactor, text)
 }
 
 impl<'a> Placer<'a> {
@@ -115,7 +115,7 @@ impl<'a> Placer<'a> {
         &mut self,
         partitions: usize,
         factor: usize,
-    ) -> Result<Vec<Vec<NodeId>>, Refusal> {
+    ) -> Result<Vec<Vec<NodeId>>, ApiError> {
         if factor == 0 {
             let text = "Invalid replication factor 0: the replication factor must be positive.";
             return Err(refuse(text.to_owned()));
@@ -154,7 +154,7 @@ impl<'a> Placer<'a> {
                 break;
             }
         }
-        // The rest comes from the racks in turn; the leader's rack has had its first turn.
+        // The rest comes from the racks in rotation; the leader's rack was already used once.
         let (mut at, mut skip_first) = (self.offset, true);
         while replicas.len() < factor {
             if skip_first && at == first {
@@ -191,7 +191,7 @@ mod tests {
         Usable { id: NodeId(id), rack: rack.map(Into::into), fenced }
     }
 
-    fn place(brokers: &[Usable], n: usize, factor: usize) -> Result<Vec<Vec<NodeId>>, Refusal> {
+    fn place(brokers: &[Usable], n: usize, factor: usize) -> Result<Vec<Vec<NodeId>>, ApiError> {
         let mut rng = StdRng::seed_from_u64(7);
         Placer::new(brokers.to_vec(), &mut rng).place(n, factor)
     }
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn impossible_factors_are_refused() {
         let one = [usable(1, None, false)];
-        let text = |r: Result<_, Refusal>| r.unwrap_err().message.unwrap();
+        let text = |r: Result<_, ApiError>| r.unwrap_err().message.unwrap();
         assert!(text(place(&one, 1, 2)).contains("only 1 broker(s) are registered"));
         assert!(text(place(&[usable(1, None, true)], 1, 1)).starts_with("All brokers"));
         assert!(text(place(&one, 1, 0)).contains("must be positive"));

@@ -11,9 +11,9 @@ use super::{ChangeBuilder, Election, elections::Effect, handover};
 use crate::{
     base::{ErrorCode, Mutant, NodeId, PartitionId, Uuid, mutant},
     controller::{
-        command::{Outcome, Refusal, SubmitBody, partition_result},
+        command::{ApiError, Outcome, SubmitBody, partition_result},
+        context::CommandContext,
         index::{PartitionKey, is_reassigning},
-        turn::Turn,
     },
     metadata::{
         PartitionRegistration, Record, Topic, management::ManagementRecord,
@@ -68,7 +68,7 @@ fn reads_back(p: &PartitionRegistration) -> bool {
     !p.adding().is_empty() && !mutant(Mutant::RevertWithoutReadBack)
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn alter_partition_reassignments(
         &mut self,
         c: &pb::AlterPartitionReassignments,
@@ -92,7 +92,7 @@ impl Turn<'_> {
         name: &str,
         wanted: &pb::ReassignablePartition,
         allow_factor_change: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let number = wanted.partition;
         let (topic, p) = self.find_partition(name, number)?;
         let change = match &wanted.replicas {
@@ -112,7 +112,7 @@ impl Turn<'_> {
 
         let after = self.image().topics().partition(key.0, key.1);
         match after.is_some_and(|p| is_reverting(p)) {
-            true => Err(Refusal::new(
+            true => Err(ApiError::new(
                 handover::AWAITS_READ_BACK,
                 "The reassignment is cancelled. Its new replicas stay until an original one is \
                  read back.",
@@ -126,7 +126,7 @@ impl Turn<'_> {
         &mut self,
         name: &str,
         number: PartitionId,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let (topic, p) = self.find_partition(name, number)?;
         let key = (topic.id, number);
         let change = self.take_back(topic, number, p)?;
@@ -138,8 +138,8 @@ impl Turn<'_> {
         &self,
         name: &str,
         number: PartitionId,
-    ) -> Result<(&Topic, &PartitionRegistration), Refusal> {
-        let unknown = |text| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
+    ) -> Result<(&Topic, &PartitionRegistration), ApiError> {
+        let unknown = |text| ApiError::new(ErrorCode::UnknownTopicOrPartition, text);
         let topic = self.image().topics().by_name(name);
         let topic =
             topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
@@ -269,7 +269,7 @@ impl Turn<'_> {
         topic: &Topic,
         number: PartitionId,
         p: &PartitionRegistration,
-    ) -> Result<Option<PartitionChange>, Refusal> {
+    ) -> Result<Option<PartitionChange>, ApiError> {
         if is_reverting(p) && reads_back(p) {
             return Ok(None);
         }
@@ -291,7 +291,7 @@ impl Turn<'_> {
             topic.name,
             ids(&needed)
         );
-        Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
+        Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text))
     }
 
     /// Reverts a move of the balancer, or begins to, unless its new replicas are needed. A stalled
@@ -362,13 +362,13 @@ impl Turn<'_> {
         p: &PartitionRegistration,
         target: &[i32],
         allow_factor_change: bool,
-    ) -> Result<Option<PartitionChange>, Refusal> {
+    ) -> Result<Option<PartitionChange>, ApiError> {
         self.check_replicas(target, None, &p.replicas)?;
         let factor = factor_of(p);
         if !allow_factor_change && factor != target.len() {
             let text =
                 format!("The replication factor is changed from {factor} to {}", target.len());
-            return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
         let target: Vec<NodeId> = target.iter().map(|id| NodeId(*id)).collect();
         Ok(self.change_to(topic, number, p, &target, &|n| self.default_dir(n)))
@@ -398,10 +398,10 @@ impl Turn<'_> {
         topic: &Topic,
         number: PartitionId,
         p: &PartitionRegistration,
-    ) -> Result<Option<PartitionChange>, Refusal> {
+    ) -> Result<Option<PartitionChange>, ApiError> {
         if !is_reassigning(p) {
             let text = "No partition reassignment is in progress.";
-            return Err(Refusal::new(ErrorCode::NoReassignmentInProgress, text));
+            return Err(ApiError::new(ErrorCode::NoReassignmentInProgress, text));
         }
         let replicas: Vec<NodeId> = original(p).collect();
         let mut isr: Vec<NodeId> = p.isr.iter().copied().filter(|n| replicas.contains(n)).collect();
@@ -413,7 +413,7 @@ impl Turn<'_> {
                     "Unable to revert partition assignment for {name}:{number} because it would \
                      require an unclean leader election."
                 );
-                Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+                ApiError::new(ErrorCode::InvalidReplicaAssignment, text)
             })?);
         }
         let may_lead = |n| self.may_lead(p, n, Effect::default());

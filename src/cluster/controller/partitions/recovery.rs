@@ -15,7 +15,7 @@ use std::cmp::Reverse;
 use super::{Advice, Election, Recovery, Rules, elections::Effect};
 use crate::{
     base::{LeaderEpoch, Mutant, NodeId, Offset, mutant},
-    controller::{brokers::reports::Fitness, index::PartitionKey, turn::Turn},
+    controller::{brokers::reports::Fitness, context::CommandContext, index::PartitionKey},
     metadata::{PartitionRegistration, Record, record::PartitionChange},
     pb::controller::LogPosition,
 };
@@ -106,7 +106,7 @@ fn rank_logs(
     logs.iter().map(|(id, log)| (*id, rank(log))).collect()
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// What the brokers' reports mean for an election in `p`.
     pub(super) fn advice(
         &self,
@@ -160,8 +160,8 @@ impl Turn<'_> {
             return if unclean { Recovery::LastLeader } else { Recovery::Wait };
         };
         if unclean {
-            let unheard = last_log.is_none() && last.is_some_and(|n| self.may_lead(p, n, effect));
-            return if unheard { Recovery::LastLeader } else { Recovery::Elect(winner) };
+            let silent = last_log.is_none() && last.is_some_and(|n| self.may_lead(p, n, effect));
+            return if silent { Recovery::LastLeader } else { Recovery::Elect(winner) };
         }
         let all_reported = p.replicas.iter().all(|n| log_of(*n).is_some());
         if ranks.iter().any(|(_, rank)| *rank > best) {

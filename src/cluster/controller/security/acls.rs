@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use super::{Outcome, Refusal, Turn, invalid, results_of};
+use super::{ApiError, CommandContext, Outcome, invalid, results_of};
 use crate::{
     base::Uuid,
     controller::command::{SubmitBody, error_fields},
@@ -22,7 +22,7 @@ const DELETED_MAX: usize = 10_000;
 const ANY: i32 = 1;
 const MATCH: i32 = 2;
 
-fn rule_of(c: &pb::Acl) -> Result<Acl, Refusal> {
+fn rule_of(c: &pb::Acl) -> Result<Acl, ApiError> {
     let bad = |what: &str, code: i32| {
         invalid(format!("Invalid {what} {}", if code == ANY { "ANY" } else { "UNKNOWN" }))
     };
@@ -56,7 +56,7 @@ fn rule_of(c: &pb::Acl) -> Result<Acl, Refusal> {
 }
 
 /// A host is any text, but an empty one; with a slash it is a network.
-fn check_host(host: &str) -> Result<(), Refusal> {
+fn check_host(host: &str) -> Result<(), ApiError> {
     if host.is_empty() {
         return Err(invalid("Host should not be empty"));
     }
@@ -78,7 +78,7 @@ fn check_host(host: &str) -> Result<(), Refusal> {
     }
 }
 
-fn filter_of(f: &pb::AclFilter) -> Result<AclFilter<'_>, Refusal> {
+fn filter_of(f: &pb::AclFilter) -> Result<AclFilter<'_>, ApiError> {
     let codes = (f.resource_type, f.pattern_type, f.operation, f.permission_type);
     let texts = (f.resource_name.as_deref(), f.principal.as_deref(), f.host.as_deref());
     AclFilter::new(codes, texts).map_err(invalid)
@@ -96,7 +96,7 @@ fn shown(acl: &Acl) -> pb::Acl {
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Each rule by itself; one that is there already is left as it is.
     pub(in crate::controller) fn create_acls(&mut self, c: &pb::CreateAcls) -> Outcome {
         let results = c.acls.iter().map(|given| {
@@ -123,7 +123,7 @@ impl Turn<'_> {
     }
 
     /// All rules that any filter matches, or none if there are too many. Filters may overlap: each is
-    /// answered with all that it matches.
+    /// returned with all that it matches.
     pub(in crate::controller) fn delete_acls(&mut self, c: &pb::DeleteAcls) -> Outcome {
         let (mut gone, mut matches) = (BTreeMap::new(), 0);
         let mut results = Vec::with_capacity(c.filters.len());
@@ -156,7 +156,7 @@ impl Turn<'_> {
                 let body = pb::DeleteAclsReply { results };
                 Outcome::submit(0, None, SubmitBody::DeleteAcls(body))
             }
-            Err(refusal) => Outcome::refused(&refusal),
+            Err(rejection) => Outcome::refused(&rejection),
         }
     }
 }
@@ -196,9 +196,9 @@ mod tests {
             (rule_of(&pb::Acl { principal: "alice".to_owned(), ..acl() }), "no colon"),
             (rule_of(&pb::Acl { resource_name: String::new(), ..acl() }), "should not be empty"),
         ] {
-            let refusal = bad.unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::InvalidRequest);
-            assert!(refusal.message.as_ref().unwrap().contains(why), "{refusal:?}");
+            let rejection = bad.unwrap_err();
+            assert_eq!(rejection.code, ErrorCode::InvalidRequest);
+            assert!(rejection.message.as_ref().unwrap().contains(why), "{rejection:?}");
         }
     }
 

@@ -1,5 +1,5 @@
 //! Quotas, credentials, rules and delegation tokens: who may come, and how much they may do. Handlers
-//! have asked whether the sender may change them. Uses `metadata`.
+//! have checked whether the sender may change them. Uses `metadata`.
 
 mod acls;
 mod quotas;
@@ -7,8 +7,8 @@ mod scram;
 mod tokens;
 
 use super::{
-    command::{Outcome, Refusal, SubmitBody, error_fields},
-    turn::Turn,
+    command::{ApiError, Outcome, SubmitBody, error_fields},
+    context::CommandContext,
 };
 use crate::{
     base::ErrorCode,
@@ -16,11 +16,11 @@ use crate::{
     pb::controller as pb,
 };
 
-fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text)
+fn invalid(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
-fn results_of(results: impl IntoIterator<Item = Result<(), Refusal>>) -> Outcome {
+fn results_of(results: impl IntoIterator<Item = Result<(), ApiError>>) -> Outcome {
     let one = |result| {
         let (error, error_message) = error_fields(&result);
         pb::Result { error, error_message }
@@ -29,8 +29,8 @@ fn results_of(results: impl IntoIterator<Item = Result<(), Refusal>>) -> Outcome
     Outcome::submit(0, None, SubmitBody::Results(pb::Results { results }))
 }
 
-impl Turn<'_> {
-    fn write_secured(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+impl CommandContext<'_> {
+    fn write_secured(&mut self, records: Vec<Record>) -> Result<(), ApiError> {
         self.write_gated(RECORDS_VERSION_SECURITY, "Quotas, users, ACLs and tokens", records)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use super::{Outcome, Refusal, Turn, invalid, results_of};
+use super::{ApiError, CommandContext, Outcome, invalid, results_of};
 use crate::{
     metadata::{
         Record,
@@ -20,7 +20,7 @@ const OF_CLIENTS: [(&str, bool); 4] = [
 ];
 const OF_ADDRESSES: [(&str, bool); 1] = [("connection_creation_rate", true)];
 
-fn entity_of(parts: &[pb::QuotaEntity]) -> Result<QuotaEntity, Refusal> {
+fn entity_of(parts: &[pb::QuotaEntity]) -> Result<QuotaEntity, ApiError> {
     let mut entity = QuotaEntity::new();
     for part in parts {
         let kind = EntityKind::from_name(&part.r#type).ok_or_else(|| {
@@ -51,7 +51,7 @@ fn entity_of(parts: &[pb::QuotaEntity]) -> Result<QuotaEntity, Refusal> {
     Ok(entity)
 }
 
-fn limit_of(entity: &QuotaEntity, key: &str, value: f64) -> Result<Limit, Refusal> {
+fn limit_of(entity: &QuotaEntity, key: &str, value: f64) -> Result<Limit, ApiError> {
     let keys =
         if entity.contains_key(&EntityKind::Ip) { &OF_ADDRESSES[..] } else { &OF_CLIENTS[..] };
     let known = keys.iter().find(|(name, _)| *name == key);
@@ -65,7 +65,7 @@ fn limit_of(entity: &QuotaEntity, key: &str, value: f64) -> Result<Limit, Refusa
     Ok(Limit(value))
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Each entity by itself, all its limits or none.
     pub(in crate::controller) fn alter_client_quotas(
         &mut self,
@@ -87,7 +87,7 @@ impl Turn<'_> {
         &self,
         entity: &QuotaEntity,
         ops: &[pb::QuotaOp],
-    ) -> Result<Vec<Record>, Refusal> {
+    ) -> Result<Vec<Record>, ApiError> {
         let now = self.image().quotas().get(entity);
         let (mut keys, mut records) = (BTreeSet::new(), Vec::new());
         for op in ops {
@@ -126,8 +126,8 @@ mod tests {
             (&[("user", None), ("ip", None)], "Invalid quota entity combination"),
             (&[("ip", Some("300.0.0.1"))], "is not a valid IP"),
         ] {
-            let refusal = entity_of(&parts(list)).unwrap_err();
-            assert!(refusal.message.as_ref().unwrap().contains(why), "{refusal:?}");
+            let error = entity_of(&parts(list)).unwrap_err();
+            assert!(error.message.as_ref().unwrap().contains(why), "{error:?}");
         }
         let user = entity_of(&parts(&[("user", Some("a")), ("client-id", None)])).unwrap();
         let address = entity_of(&parts(&[("ip", Some("::1"))])).unwrap();

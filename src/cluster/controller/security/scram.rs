@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{Outcome, Refusal, Turn, results_of};
+use super::{ApiError, CommandContext, Outcome, results_of};
 use crate::{
     base::ErrorCode,
     metadata::{
@@ -16,19 +16,19 @@ use crate::{
 /// Fewest and most rounds of hashing that a credential may have.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
 
-fn unacceptable(text: &str) -> Refusal {
-    Refusal::new(ErrorCode::UnacceptableCredential, text)
+fn unacceptable(text: &str) -> ApiError {
+    ApiError::new(ErrorCode::UnacceptableCredential, text)
 }
 
-fn mechanism_of(user: &str, code: i32) -> Result<ScramMechanism, Refusal> {
+fn mechanism_of(user: &str, code: i32) -> Result<ScramMechanism, ApiError> {
     if user.is_empty() {
         return Err(unacceptable("Username must not be empty"));
     }
-    let unknown = Refusal::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = ApiError::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     ScramMechanism::from_code(code).ok_or(unknown)
 }
 
-fn upsertion(c: &pb::ScramUpsertion) -> Result<Record, Refusal> {
+fn upsertion(c: &pb::ScramUpsertion) -> Result<Record, ApiError> {
     let mechanism = mechanism_of(&c.user, c.mechanism)?;
     if c.iterations < *ITERATIONS.start() {
         return Err(unacceptable("Too few iterations"));
@@ -50,7 +50,7 @@ fn upsertion(c: &pb::ScramUpsertion) -> Result<Record, Refusal> {
     Ok(Record::ScramCredential { user, mechanism, credential })
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn alter_scram_credentials(
         &mut self,
         c: &pb::AlterScramCredentials,
@@ -59,14 +59,14 @@ impl Turn<'_> {
         let deletions = c.deletions.iter().map(|d| self.scram_deletion(d));
         let upsertions =
             c.upsertions.iter().map(|u| self.check_scram().and_then(|()| upsertion(u)));
-        // A user's first error is the answer to all entries of that user.
-        let mut by_user = BTreeMap::<&str, Result<Record, Refusal>>::new();
+        // A user's first error is the result for all entries of that user.
+        let mut by_user = BTreeMap::<&str, Result<Record, ApiError>>::new();
         for (user, record) in users.clone().zip(deletions.chain(upsertions)) {
             let text = "A user credential cannot be altered twice in the same request";
             let decided = match by_user.remove(user.as_str()) {
                 None => record,
                 Some(first) => {
-                    first.and_then(|_| Err(Refusal::new(ErrorCode::DuplicateResource, text)))
+                    first.and_then(|_| Err(ApiError::new(ErrorCode::DuplicateResource, text)))
                 }
             };
             by_user.insert(user, decided);
@@ -76,21 +76,21 @@ impl Turn<'_> {
         results_of(results.collect::<Vec<_>>())
     }
 
-    fn check_scram(&self) -> Result<(), Refusal> {
+    fn check_scram(&self) -> Result<(), ApiError> {
         if self.image().features().metadata_version() >= Some(METADATA_VERSION_SCRAM) {
             return Ok(());
         }
         let text = "The current metadata.version does not support SCRAM";
-        Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+        Err(ApiError::new(ErrorCode::UnsupportedVersion, text))
     }
 
     /// A credential that an earlier release stored at an old metadata version can be deleted.
-    fn scram_deletion(&self, c: &pb::ScramDeletion) -> Result<Record, Refusal> {
+    fn scram_deletion(&self, c: &pb::ScramDeletion) -> Result<Record, ApiError> {
         let mechanism = mechanism_of(&c.user, c.mechanism)?;
         if self.image().scram().get(&c.user, mechanism).is_none() {
             self.check_scram()?;
             let text = "Attempt to delete a user credential that does not exist";
-            return Err(Refusal::new(ErrorCode::ResourceNotFound, text));
+            return Err(ApiError::new(ErrorCode::ResourceNotFound, text));
         }
         Ok(Record::RemoveScramCredential { user: c.user.as_str().into(), mechanism })
     }

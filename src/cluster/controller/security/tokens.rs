@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Outcome, Refusal, Turn};
+use super::{ApiError, CommandContext, Outcome};
 use crate::{
     base::{ErrorCode, Principal},
     controller::command::SubmitBody,
@@ -11,11 +11,11 @@ use crate::{
     pb::controller as pb,
 };
 
-fn principal(text: &str) -> Result<Principal, Refusal> {
-    text.parse().map_err(|_| Refusal::bare(ErrorCode::InvalidPrincipalType))
+fn principal(text: &str) -> Result<Principal, ApiError> {
+    text.parse().map_err(|_| ApiError::bare(ErrorCode::InvalidPrincipalType))
 }
 
-fn answer(token: Result<Arc<DelegationToken>, Refusal>) -> Outcome {
+fn token_outcome(token: Result<Arc<DelegationToken>, ApiError>) -> Outcome {
     match token {
         Ok(token) => {
             let body = pb::DelegationToken {
@@ -26,22 +26,22 @@ fn answer(token: Result<Arc<DelegationToken>, Refusal>) -> Outcome {
             };
             Outcome::submit(0, None, SubmitBody::DelegationToken(body))
         }
-        Err(refusal) => Outcome::refused(&refusal),
+        Err(error) => Outcome::refused(&error),
     }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn create_delegation_token(
         &mut self,
         c: &pb::CreateDelegationToken,
     ) -> Outcome {
-        answer(self.new_token(c))
+        token_outcome(self.new_token(c))
     }
 
     fn new_token(
         &mut self,
         c: &pb::CreateDelegationToken,
-    ) -> Result<Arc<DelegationToken>, Refusal> {
+    ) -> Result<Arc<DelegationToken>, ApiError> {
         let now = self.now.wall_ms;
         let max_ms = now.saturating_add(c.max_lifetime);
         let token = Arc::new(DelegationToken {
@@ -61,23 +61,23 @@ impl Turn<'_> {
         &mut self,
         c: &pb::ChangeDelegationToken,
     ) -> Outcome {
-        answer(self.changed_token(c))
+        token_outcome(self.changed_token(c))
     }
 
     fn changed_token(
         &mut self,
         c: &pb::ChangeDelegationToken,
-    ) -> Result<Arc<DelegationToken>, Refusal> {
+    ) -> Result<Arc<DelegationToken>, ApiError> {
         let now = self.now.wall_ms;
         let known = self.image().tokens().get(&c.token_id).map(Arc::clone);
-        let known = known.ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenNotFound))?;
-        let asker = principal(&c.principal)?;
-        if asker != known.owner && !known.renewers.contains(&asker) {
-            return Err(Refusal::bare(ErrorCode::DelegationTokenOwnerMismatch));
+        let known = known.ok_or_else(|| ApiError::bare(ErrorCode::DelegationTokenNotFound))?;
+        let requester = principal(&c.principal)?;
+        if requester != known.owner && !known.renewers.contains(&requester) {
+            return Err(ApiError::bare(ErrorCode::DelegationTokenOwnerMismatch));
         }
         let at_once = c.lifetime < 0;
         if !at_once && known.max_ms.min(known.expires_ms) < now {
-            return Err(Refusal::bare(ErrorCode::DelegationTokenExpired));
+            return Err(ApiError::bare(ErrorCode::DelegationTokenExpired));
         }
         let expires_ms = match at_once {
             true => now,

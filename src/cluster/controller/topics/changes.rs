@@ -7,13 +7,13 @@ use crate::{
     base::{ErrorCode, PartitionId, limits::PARTITIONS_PER_CREATE_MAX},
     config::policy::TopicState,
     controller::{
-        command::{Outcome, Refusal, SubmitBody, error_fields},
-        turn::{Turn, uuid_of},
+        command::{ApiError, Outcome, SubmitBody, error_fields},
+        context::{CommandContext, uuid_of},
     },
     pb::controller as pb,
 };
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn delete_topics(&mut self, c: &pb::DeleteTopics) -> Outcome {
         let mut seen = BTreeSet::new();
         let mut topics = Vec::with_capacity(c.topic_ids.len());
@@ -21,7 +21,7 @@ impl Turn<'_> {
             let id = uuid_of(bytes);
             let result = match self.image().topics().by_id(id).cloned() {
                 Some(topic) => self.delete(&topic),
-                None => Err(Refusal::bare(ErrorCode::UnknownTopicId)),
+                None => Err(ApiError::bare(ErrorCode::UnknownTopicId)),
             };
             let (error, error_message) = error_fields(&result);
             topics.push(pb::DeleteTopicResult { topic_id: bytes.clone(), error, error_message });
@@ -38,7 +38,7 @@ impl Turn<'_> {
         let mut topics = Vec::with_capacity(c.topics.len());
         for t in c.topics.iter().filter(|t| seen.insert(t.name.as_str())) {
             let result = if counts.get(t.name.as_str()).is_some_and(|n| *n > 1) {
-                Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             } else {
                 self.grow(t, c.validate_only, &mut added, &mut validated)
             };
@@ -55,9 +55,9 @@ impl Turn<'_> {
         validate_only: bool,
         added: &mut usize,
         validated: &mut usize,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(topic) = self.image().topics().by_name(&t.name) else {
-            return Err(Refusal::bare(ErrorCode::UnknownTopicOrPartition));
+            return Err(ApiError::bare(ErrorCode::UnknownTopicOrPartition));
         };
         super::protected::forbid(&self.image().configs().topic(&t.name), "add partitions")?;
         let (id, old) = (topic.id, topic.partition_count());
@@ -66,7 +66,7 @@ impl Turn<'_> {
         *added = added.saturating_add(more);
         if *added > PARTITIONS_PER_CREATE_MAX {
             let text = "Excessively large number of partitions per request.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+            return Err(ApiError::new(ErrorCode::PolicyViolation, text));
         }
         self.check_partition_limit(&t.name, more, *validated)?;
         let configs = self.image().configs().topic(&t.name);
@@ -83,7 +83,7 @@ impl Turn<'_> {
                      were specified.",
                     t.assignments.len()
                 );
-                return Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text));
+                return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
             }
             let check = |(p, a): (PartitionId, &pb::NodeList)| {
                 self.check_assignment(p, &a.nodes, Some(factor))
@@ -103,8 +103,8 @@ impl Turn<'_> {
     }
 }
 
-fn additional(name: &str, old: PartitionId, wanted: i32) -> Result<usize, Refusal> {
-    let refuse = |text| Refusal::new(ErrorCode::InvalidPartitions, text);
+fn additional(name: &str, old: PartitionId, wanted: i32) -> Result<usize, ApiError> {
+    let refuse = |text| ApiError::new(ErrorCode::InvalidPartitions, text);
     if wanted == old {
         return Err(refuse(format!("Topic already has {old} partition(s).")));
     }

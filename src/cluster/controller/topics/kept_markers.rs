@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::{
     base::ErrorCode,
     controller::{
-        command::{Outcome, Refusal},
-        turn::Turn,
+        command::{ApiError, Outcome},
+        context::CommandContext,
     },
     metadata::{
         features::RECORDS_VERSION_KEPT_MARKERS,
@@ -16,14 +16,14 @@ use crate::{
     pb::metadata as pb,
 };
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn keep_marker(&mut self, marker: pb::KeptMarker) -> Outcome {
         super::tiered::outcome(self.try_keep_marker(marker))
     }
 
-    fn try_keep_marker(&mut self, marker: pb::KeptMarker) -> Result<(), Refusal> {
+    fn try_keep_marker(&mut self, marker: pb::KeptMarker) -> Result<(), ApiError> {
         let marker = KeptMarker::try_from(marker)
-            .map_err(|e| Refusal::new(ErrorCode::InvalidRequest, e.to_string()))?;
+            .map_err(|e| ApiError::new(ErrorCode::InvalidRequest, e.to_string()))?;
         let management = self.image().management();
         if management.kept_markers().has(marker.topic_id, marker.last_epoch, marker.producer_id) {
             return Ok(());
@@ -32,7 +32,7 @@ impl Turn<'_> {
         let kept = management.deleted().get(&marker.topic_id);
         if kept.is_none_or(|kept| kept.last_epoch() != marker.last_epoch) {
             let text = format!("Topic {} was restored or purged meanwhile.", marker.topic_id);
-            return Err(Refusal::new(ErrorCode::UnknownTopicId, text));
+            return Err(ApiError::new(ErrorCode::UnknownTopicId, text));
         }
         let records = vec![ManagementRecord::KeptMarker(marker).into()];
         self.write_gated(RECORDS_VERSION_KEPT_MARKERS, "Transactions on deleted topics", records)

@@ -7,36 +7,36 @@ use super::Placed;
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
     config::mirror::{CLIENT, ORIGIN, Origin, REPORT, SOURCE, STAGE, Stage, WATCH},
-    controller::{command::Refusal, turn::Turn},
+    controller::{command::ApiError, context::CommandContext},
     metadata::{ConfigResource, Record, ResourceType, configs::Properties},
 };
 
 /// What a topic with these keys is a copy of, if it is one.
-pub(in crate::controller) fn origin(configs: &Properties) -> Result<Option<Origin>, Refusal> {
+pub(in crate::controller) fn origin(configs: &Properties) -> Result<Option<Origin>, ApiError> {
     let read = configs.get(ORIGIN).map(|text| text.parse());
-    read.transpose().map_err(|text: String| Refusal::new(ErrorCode::InvalidConfig, text))
+    read.transpose().map_err(|text: String| ApiError::new(ErrorCode::InvalidConfig, text))
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// The id of a new copy, whose replicas will be `placed`.
-    pub(super) fn copied_id(&self, origin: &Origin, placed: &[Placed]) -> Result<Uuid, Refusal> {
+    pub(super) fn copied_id(&self, origin: &Origin, placed: &[Placed]) -> Result<Uuid, ApiError> {
         if self.image().configs().value(&ConfigResource::all_brokers(), STAGE).is_none() {
             let text = format!("{ORIGIN} is set by vltava mirror, and this cluster has no mirror.");
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
         if !origin.leaves_headroom() {
             let text = format!("{ORIGIN}={origin} would exhaust leader epochs or producer ids.");
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
         let id = origin.topic_id;
         if let Some(topic) = self.image().topics().by_id(id) {
             let text = format!("Topic '{}' already has the id {id}.", topic.name);
-            return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text));
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         if let Some(kept) = self.image().management().deleted().get(&id) {
             let name = &kept.topic.name;
             let text = format!("The deleted topic '{name}' has the id {id}: purge it first.");
-            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+            return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
         let mut brokers = placed.iter().flat_map(|(replicas, _)| replicas);
         if let Some(broker) = brokers.find(|broker| self.sessions.may_have_copy(id, **broker)) {
@@ -44,7 +44,7 @@ impl Turn<'_> {
                 "Broker {broker} has not yet deleted the previous copy. If it is down, start it or \
                  unregister it."
             );
-            return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text));
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         Ok(id)
     }
@@ -60,7 +60,7 @@ impl Turn<'_> {
         &self,
         resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(Some(new)) = changes.get(SOURCE) else { return Ok(()) };
         let old = self.image().configs().keys_of(resource);
         if old.get(SOURCE) == Some(new) || !old.contains_key(CLIENT) || changes.contains_key(CLIENT)
@@ -70,7 +70,7 @@ impl Turn<'_> {
         let text = format!(
             "Stored credentials are not sent to a new {SOURCE}: set {CLIENT} in the same request."
         );
-        Err(Refusal::new(ErrorCode::InvalidConfig, text))
+        Err(ApiError::new(ErrorCode::InvalidConfig, text))
     }
 
     /// The command that gives a promotion up and the broker that completes it race: one of them loses.
@@ -78,7 +78,7 @@ impl Turn<'_> {
         &self,
         resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(Some(new)) = changes.get(STAGE) else { return Ok(()) };
         let old = self.image().configs().value(resource, STAGE);
         let (end, is_new_mirror) = (Stage::Ending.text(), changes.contains_key(SOURCE));
@@ -92,7 +92,7 @@ impl Turn<'_> {
             return Ok(());
         }
         let text = format!("{STAGE} cannot change from {} to {new}.", old.unwrap_or("ended"));
-        Err(Refusal::new(ErrorCode::InvalidConfig, text))
+        Err(ApiError::new(ErrorCode::InvalidConfig, text))
     }
 
     /// What a topic is a copy of stands in it from the start, until it is one no more.
@@ -100,13 +100,13 @@ impl Turn<'_> {
         &self,
         resource: &ConfigResource,
         changes: &BTreeMap<String, Option<String>>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(Some(new)) = changes.get(ORIGIN) else { return Ok(()) };
         let old = self.image().configs().value(resource, ORIGIN);
         if resource.kind != ResourceType::Topic || old == Some(new) {
             return Ok(());
         }
         let text = format!("{ORIGIN} is set by vltava mirror when it creates a topic.");
-        Err(Refusal::new(ErrorCode::InvalidConfig, text))
+        Err(ApiError::new(ErrorCode::InvalidConfig, text))
     }
 }

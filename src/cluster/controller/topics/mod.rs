@@ -18,9 +18,9 @@ use bytes::Bytes;
 
 use super::{
     brokers::reports::Fitness,
-    command::{Outcome, Refusal, SubmitBody},
+    command::{ApiError, Outcome, SubmitBody},
+    context::CommandContext,
     partitions::placement::{Placer, Usable},
-    turn::Turn,
 };
 use crate::{
     base::{
@@ -40,11 +40,11 @@ const INTERNAL_TOPICS: [&str; 3] =
 /// Replicas and in-sync replicas of one new partition.
 pub(super) type Placed = (Vec<NodeId>, Vec<NodeId>);
 
-fn assignment_refused(text: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::InvalidReplicaAssignment, text)
+fn assignment_refused(text: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidReplicaAssignment, text)
 }
 
-fn failed(name: &str, e: Refusal) -> pb::CreatableTopicResult {
+fn failed(name: &str, e: ApiError) -> pb::CreatableTopicResult {
     pb::CreatableTopicResult {
         name: name.to_owned(),
         topic_id: Bytes::copy_from_slice(&Uuid::ZERO.0),
@@ -57,7 +57,7 @@ fn failed(name: &str, e: Refusal) -> pb::CreatableTopicResult {
 }
 
 /// How many partitions a request asks for, at most.
-fn partitions_asked(c: &pb::CreateTopics, default: i32) -> usize {
+fn requested_partitions(c: &pb::CreateTopics, default: i32) -> usize {
     let one = |t: &pb::CreatableTopic| {
         if !t.assignments.is_empty() {
             return t.assignments.len();
@@ -68,21 +68,21 @@ fn partitions_asked(c: &pb::CreateTopics, default: i32) -> usize {
     c.topics.iter().map(one).fold(0, usize::saturating_add)
 }
 
-fn configs_of(t: &pb::CreatableTopic) -> Result<Properties, Refusal> {
+fn configs_of(t: &pb::CreatableTopic) -> Result<Properties, ApiError> {
     let null = |e: &&pb::ConfigEntry| e.value.is_none();
     let nulls: Vec<&str> = t.configs.iter().filter(null).map(|e| e.name.as_str()).collect();
     if !nulls.is_empty() {
         let text = format!("Null value not supported for topic configs: {}", nulls.join(","));
-        return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+        return Err(ApiError::new(ErrorCode::InvalidConfig, text));
     }
     let pair = |e: &pb::ConfigEntry| Some((e.name.clone(), e.value.clone()?));
     Ok(t.configs.iter().filter_map(pair).collect())
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(super) fn create_topics(&mut self, c: &pb::CreateTopics) -> Outcome {
-        let asked = partitions_asked(c, self.settings.defaults.num_partitions);
-        let too_many = asked > PARTITIONS_PER_CREATE_MAX;
+        let requested = requested_partitions(c, self.settings.defaults.num_partitions);
+        let too_many = requested > PARTITIONS_PER_CREATE_MAX;
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for t in &c.topics {
             *counts.entry(&t.name).or_default() += 1;
@@ -93,9 +93,9 @@ impl Turn<'_> {
         for t in c.topics.iter().filter(|t| seen.insert(t.name.as_str())) {
             let result = if too_many {
                 let text = "Excessively large number of partitions per request.";
-                Err(Refusal::new(ErrorCode::PolicyViolation, text))
+                Err(ApiError::new(ErrorCode::PolicyViolation, text))
             } else if counts.get(t.name.as_str()).is_some_and(|n| *n > 1) {
-                Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             } else {
                 let may_show = describable.contains(t.name.as_str());
                 self.create_topic(t, c.validate_only, may_show, &mut taken, &mut validated)
@@ -112,7 +112,7 @@ impl Turn<'_> {
         may_show: bool,
         taken: &mut BTreeMap<String, String>,
         validated: &mut usize,
-    ) -> Result<pb::CreatableTopicResult, Refusal> {
+    ) -> Result<pb::CreatableTopicResult, ApiError> {
         self.check_name(&t.name, taken)?;
         let resource = ConfigResource::topic(t.name.as_str());
         let configs = configs_of(t)?;
@@ -120,7 +120,7 @@ impl Turn<'_> {
         self.settings
             .schema
             .validate(&resource, &configs, &Properties::new())
-            .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
+            .map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
         protected::check_configs(&configs, &Properties::new())?;
         self.check_tiering(&configs, &Properties::new())?;
         let placed = if t.assignments.is_empty() { self.placed(t) } else { self.assigned(t) }?;
@@ -181,7 +181,7 @@ impl Turn<'_> {
         name: &str,
         more: usize,
         validated: usize,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let (topics, max) = (self.image().topics(), self.partitions_max);
         let internal = INTERNAL_TOPICS.iter().filter_map(|name| topics.by_name(name));
         let count = topics.partition_count() + validated
@@ -194,20 +194,20 @@ impl Turn<'_> {
              vltava.cluster.max.partitions is {max}. Delete topics, or raise that limit on the \
              controllers if all nodes have the memory for it."
         );
-        Err(Refusal::new(ErrorCode::PolicyViolation, text))
+        Err(ApiError::new(ErrorCode::PolicyViolation, text))
     }
 
-    fn check_name(&self, name: &str, taken: &BTreeMap<String, String>) -> Result<(), Refusal> {
+    fn check_name(&self, name: &str, taken: &BTreeMap<String, String>) -> Result<(), ApiError> {
         if name == names::CLUSTER_METADATA {
             let text = format!("Creation of internal topic {name} is prohibited.");
-            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
-        let invalid = |text| Refusal::new(ErrorCode::InvalidTopicException, text);
+        let invalid = |text| ApiError::new(ErrorCode::InvalidTopicException, text);
         names::check(name).map_err(invalid)?;
         let topics = self.image().topics();
         if topics.id_of(name).is_some() {
             let text = format!("Topic '{name}' already exists.");
-            return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text));
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         let other = names::colliding(topics, name).map(str::to_owned);
         let other = other.or_else(|| taken.get(&names::unified(name)).cloned());
@@ -250,14 +250,14 @@ impl Turn<'_> {
     }
 
     /// Where the placer puts the partitions of a topic without assignments.
-    fn placed(&mut self, t: &pb::CreatableTopic) -> Result<Vec<Placed>, Refusal> {
+    fn placed(&mut self, t: &pb::CreatableTopic) -> Result<Vec<Placed>, ApiError> {
         if t.replication_factor < -1 || t.replication_factor == 0 {
             let text = "Replication factor must be larger than 0, or -1 to use the default value.";
-            return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
         if t.num_partitions < -1 || t.num_partitions == 0 {
             let text = "Number of partitions was set to an invalid non-positive value.";
-            return Err(Refusal::new(ErrorCode::InvalidPartitions, text));
+            return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
         let d = &self.settings.defaults;
         let count = if t.num_partitions == -1 { d.num_partitions } else { t.num_partitions };
@@ -265,10 +265,10 @@ impl Turn<'_> {
             -1 => i32::from(d.replication_factor),
             given => given,
         };
-        let unable = |e: Refusal| {
+        let unable = |e: ApiError| {
             let why = e.message.unwrap_or_default();
             let text = format!("Unable to replicate the partition {factor} time(s): {why}");
-            Refusal::new(e.code, text)
+            ApiError::new(e.code, text)
         };
         self.place(usize::try_from(count).unwrap_or(0), usize::try_from(factor).unwrap_or(0))
             .map_err(unable)
@@ -284,7 +284,7 @@ impl Turn<'_> {
     }
 
     /// Places new partitions over the brokers.
-    pub(super) fn place(&mut self, count: usize, factor: usize) -> Result<Vec<Placed>, Refusal> {
+    pub(super) fn place(&mut self, count: usize, factor: usize) -> Result<Vec<Placed>, ApiError> {
         let brokers = self.draft.image().brokers();
         // One that is fenced has ended its shutdown, and may come back.
         let usable = brokers.iter().filter(|b| b.fenced || !b.in_controlled_shutdown);
@@ -298,7 +298,7 @@ impl Turn<'_> {
                 let isr = self.active_of(&replicas);
                 if isr.is_empty() {
                     let text = "All brokers are currently fenced or in controlled shutdown.";
-                    return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
+                    return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
                 }
                 Ok((replicas, isr))
             })
@@ -326,7 +326,7 @@ impl Turn<'_> {
     }
 
     /// What the client assigned.
-    fn assigned(&self, t: &pb::CreatableTopic) -> Result<Vec<Placed>, Refusal> {
+    fn assigned(&self, t: &pb::CreatableTopic) -> Result<Vec<Placed>, ApiError> {
         for (given, what) in
             [(t.replication_factor, "replication factor"), (t.num_partitions, "numPartitions")]
         {
@@ -334,7 +334,7 @@ impl Turn<'_> {
                 let text = format!(
                     "A manual partition assignment was specified, but {what} was not set to -1."
                 );
-                return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+                return Err(ApiError::new(ErrorCode::InvalidRequest, text));
             }
         }
         let mut by_partition: BTreeMap<i32, Placed> = BTreeMap::new();
@@ -364,7 +364,7 @@ impl Turn<'_> {
         broker_ids: &[i32],
         factor: Option<usize>,
         current: &[NodeId],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         if broker_ids.is_empty() {
             let text = "The manual partition assignment includes an empty replica list.";
             return Err(assignment_refused(text));
@@ -406,7 +406,7 @@ impl Turn<'_> {
         partition: PartitionId,
         broker_ids: &[i32],
         factor: Option<usize>,
-    ) -> Result<Placed, Refusal> {
+    ) -> Result<Placed, ApiError> {
         self.check_replicas(broker_ids, factor, &[])?;
         let replicas: Vec<NodeId> = broker_ids.iter().map(|id| NodeId(*id)).collect();
         let isr = self.active_of(&replicas);

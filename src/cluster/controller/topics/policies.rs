@@ -9,7 +9,7 @@ use crate::{
         policy::{PREFIX, PROTECTED, Policies, TopicState},
         retention,
     },
-    controller::{command::Refusal, turn::Turn},
+    controller::{command::ApiError, context::CommandContext},
     metadata::{ConfigResource, ResourceType, configs::Properties},
 };
 
@@ -29,13 +29,13 @@ pub(in crate::controller) const fn state<'a>(
     TopicState { name: Some(name), partitions: None, replicas: None, configs }
 }
 
-fn decide(policies: &Policies, subject: &str, violations: &[String]) -> Result<(), Refusal> {
+fn decide(policies: &Policies, subject: &str, violations: &[String]) -> Result<(), ApiError> {
     if violations.is_empty() {
         return Ok(());
     }
     let text = format!("{subject} violates a policy: {}", violations.join("; "));
     if !policies.only_logs {
-        return Err(Refusal::new(ErrorCode::PolicyViolation, text));
+        return Err(ApiError::new(ErrorCode::PolicyViolation, text));
     }
     tracing::warn!("Allowed by vltava.policy.mode=log: {text}");
     Ok(())
@@ -53,21 +53,21 @@ fn kept(defaults: &Properties, own: &Properties) -> Properties {
     retention::keys().filter_map(value).collect()
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     fn topic_defaults(&self, cluster: &Properties) -> Properties {
         let all = self.settings.schema.effective_topic(&Properties::new(), cluster);
         all.into_iter().filter_map(|config| Some((config.name, config.value?))).collect()
     }
 
     /// Rules that this version cannot read allow nothing.
-    fn policies(&mut self) -> Result<Option<Arc<Compiled>>, Refusal> {
+    fn policies(&mut self) -> Result<Option<Arc<Compiled>>, ApiError> {
         let source = self.image().configs().keys_of(&ConfigResource::all_brokers());
         if !Policies::are_set(&source) {
             return Ok(None);
         }
         if self.draft.policies.as_ref().is_none_or(|known| known.source != source) {
             let policies = Policies::parse(&source)
-                .map_err(|why| Refusal::new(ErrorCode::PolicyViolation, why))?;
+                .map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))?;
             self.draft.policies = Some(Arc::new(Compiled {
                 defaults: self.topic_defaults(&source),
                 source,
@@ -81,7 +81,7 @@ impl Turn<'_> {
         &mut self,
         old: Option<TopicState<'_>>,
         new: TopicState<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let Some(rules) = self.policies()? else { return Ok(()) };
         let subject = format!("Topic '{}'", new.name.unwrap_or_default());
         decide(&rules.policies, &subject, &rules.policies.added(old, new, &rules.defaults))
@@ -92,13 +92,13 @@ impl Turn<'_> {
         name: &str,
         old: usize,
         new: usize,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let configs = self.image().configs().topic(name);
         let with = |factor| TopicState { replicas: Some(factor), ..state(name, &configs) };
         self.check_policies(Some(with(old)), with(new))
     }
 
-    pub(super) fn check_deletion_policy(&mut self, name: &str) -> Result<(), Refusal> {
+    pub(super) fn check_deletion_policy(&mut self, name: &str) -> Result<(), ApiError> {
         let Some(rules) = self.policies()? else { return Ok(()) };
         decide(
             &rules.policies,
@@ -113,7 +113,7 @@ impl Turn<'_> {
         resource: &ConfigResource,
         old: &Properties,
         new: &Properties,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         // A mirror must copy its source as it is.
         let is_judged = match resource.kind {
             ResourceType::Topic => !new.contains_key(ORIGIN),
@@ -182,8 +182,8 @@ impl Turn<'_> {
         resource: &ConfigResource,
         old: &Properties,
         new: &Properties,
-    ) -> Result<(), Refusal> {
-        let invalid = |text| Refusal::new(ErrorCode::InvalidConfig, text);
+    ) -> Result<(), ApiError> {
+        let invalid = |text| ApiError::new(ErrorCode::InvalidConfig, text);
         let mut base = Properties::new();
         if !resource.name.is_empty() {
             if Policies::are_set(new) {

@@ -1,7 +1,7 @@
 //! The schema registry's topic. Losing its records makes those of other topics unreadable, so only one
 //! explicit value ends its protection: a config that is merely left out does not.
 
-use super::Refusal;
+use super::ApiError;
 use crate::{
     base::ErrorCode,
     config::registry::{OFF, PROTECTION},
@@ -13,20 +13,20 @@ fn is_protected(configs: &Properties) -> bool {
 }
 
 /// Refuses to do `what` to a protected topic.
-pub(super) fn forbid(configs: &Properties, what: &str) -> Result<(), Refusal> {
+pub(super) fn forbid(configs: &Properties, what: &str) -> Result<(), ApiError> {
     if !is_protected(configs) {
         return Ok(());
     }
     let text =
         format!("The topic holds the schema registry. To {what}, first set {PROTECTION}={OFF}.");
-    Err(Refusal::new(ErrorCode::PolicyViolation, text))
+    Err(ApiError::new(ErrorCode::PolicyViolation, text))
 }
 
 /// Judges the configs that a creation or a change results in.
 pub(in crate::controller) fn check_configs(
     new: &Properties,
     old: &Properties,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if !new.contains_key(PROTECTION) {
         return forbid(old, "remove its protection");
     }

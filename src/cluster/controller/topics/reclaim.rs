@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     base::{Uuid, ports::Space, space::choose},
-    controller::turn::{Turn, uuid_of},
+    controller::context::{CommandContext, uuid_of},
     metadata::management::ManagementRecord,
     pb::controller as pb,
 };
@@ -22,7 +22,7 @@ struct Candidate {
     bytes: u64,
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     /// Purges deleted topics for those of one broker's `dirs` that are nearly full.
     pub(in crate::controller) fn reclaim(&mut self, dirs: &[pb::DirUsage]) {
         if self.image().holds_deletion() || !self.image().purges_early() {

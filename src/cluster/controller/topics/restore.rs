@@ -12,8 +12,8 @@ use crate::{
     },
     config::tier::is_never_tiered,
     controller::{
-        command::{Outcome, Refusal},
-        turn::{Turn, uuid_of},
+        command::{ApiError, Outcome},
+        context::{CommandContext, uuid_of},
     },
     metadata::{
         Record,
@@ -39,7 +39,7 @@ fn at_stage(restore: &Restore, stage: Stage) -> Restore {
     Restore { stage: stage.into(), ..restore.clone() }
 }
 
-impl Turn<'_> {
+impl CommandContext<'_> {
     pub(in crate::controller) fn change_backup(&mut self, change: Change) -> Outcome {
         outcome(match change.kind {
             Some(Kind::Start(_)) => self.start_points(),
@@ -58,11 +58,11 @@ impl Turn<'_> {
         Backups::of(self.image().tiers())
     }
 
-    fn write_backup(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+    fn write_backup(&mut self, records: Vec<Record>) -> Result<(), ApiError> {
         self.write_gated(RECORDS_VERSION_POINTS, "Restore points", records)
     }
 
-    fn start_points(&mut self) -> Result<(), Refusal> {
+    fn start_points(&mut self) -> Result<(), ApiError> {
         if self.backups().state().is_some() {
             return Ok(());
         }
@@ -75,13 +75,13 @@ impl Turn<'_> {
         self.write_backup(records)
     }
 
-    fn activate_points(&mut self) -> Result<(), Refusal> {
+    fn activate_points(&mut self) -> Result<(), ApiError> {
         let starting = self.backups().state().filter(|_| !self.backups().is_active());
         let active = starting.map(|state| State { stage: state::Stage::Active.into(), ..state });
         self.write_backup(active.map(|s| BackupRecord::State(s).into()).into_iter().collect())
     }
 
-    fn begin_restore(&mut self, restore: Restore) -> Result<(), Refusal> {
+    fn begin_restore(&mut self, restore: Restore) -> Result<(), ApiError> {
         match self.backups().last_restore() {
             // The request was repeated.
             Some(last) if last.id == restore.id => return Ok(()),
@@ -121,12 +121,12 @@ impl Turn<'_> {
     }
 
     /// The unfinished restore, if it has this `id`.
-    fn restore_with(&self, id: u64) -> Result<Arc<Restore>, Refusal> {
+    fn restore_with(&self, id: u64) -> Result<Arc<Restore>, ApiError> {
         let restore = self.backups().restore().filter(|restore| restore.id == id);
         restore.cloned().ok_or_else(|| invalid("The restore has ended."))
     }
 
-    fn create_restored(&mut self, create: Create) -> Result<(), Refusal> {
+    fn create_restored(&mut self, create: Create) -> Result<(), ApiError> {
         if self.restore_with(create.restore)?.stage() != Stage::Creating {
             return Err(invalid("The restore has created its topics already."));
         }
@@ -144,7 +144,7 @@ impl Turn<'_> {
         self.write_backup(records)
     }
 
-    fn advance_restore(&mut self, advance: Advance) -> Result<(), Refusal> {
+    fn advance_restore(&mut self, advance: Advance) -> Result<(), ApiError> {
         let restore = self.restore_with(advance.restore)?;
         if restore.stage() != advance.from() {
             return Ok(());
@@ -178,20 +178,20 @@ impl Turn<'_> {
     }
 
     /// Nothing would keep the point for the loads of a deleted topic, nor report them.
-    pub(super) fn check_loaded(&self, id: Uuid) -> Result<(), Refusal> {
+    pub(super) fn check_loaded(&self, id: Uuid) -> Result<(), ApiError> {
         match self.backups().is_loading(id) {
             true => Err(invalid("The topic was deleted during its restore: restore it again.")),
             false => Ok(()),
         }
     }
 
-    fn skip_defects(&mut self, id: u64) -> Result<(), Refusal> {
+    fn skip_defects(&mut self, id: u64) -> Result<(), ApiError> {
         let restore = self.restore_with(id)?;
         let skipping = Restore { skips_defects: true, ..Restore::clone(&restore) };
         self.write_backup(vec![recorded(skipping)])
     }
 
-    fn abort_restore(&mut self, abort: Abort) -> Result<(), Refusal> {
+    fn abort_restore(&mut self, abort: Abort) -> Result<(), ApiError> {
         let restore = self.restore_with(abort.restore)?;
 
         for id in self.loading_topics(restore.id) {
@@ -215,7 +215,7 @@ impl Turn<'_> {
         self.write_backup(records)
     }
 
-    fn end_loads(&mut self, loaded: &Loaded) -> Result<(), Refusal> {
+    fn end_loads(&mut self, loaded: &Loaded) -> Result<(), ApiError> {
         for done in &loaded.partitions {
             let key = (uuid_of(&done.topic_id), done.partition);
             let leads = self.image().topics().partition(key.0, key.1).is_some_and(|p| {

@@ -15,8 +15,8 @@ use crate::{
         tier::{BACKUP_AGE, URL},
     },
     controller::{
-        command::{Outcome, Refusal, SubmitBody},
-        turn::{Turn, uuid_of},
+        command::{ApiError, Outcome, SubmitBody},
+        context::{CommandContext, uuid_of},
     },
     metadata::{
         ConfigResource, History, Record, ResourceType,
@@ -33,25 +33,25 @@ use crate::{
 const EPOCH_GAP: LeaderEpoch = 100_000;
 const PRODUCER_ID_GAP: i64 = 1_000_000_000;
 
-pub(super) fn invalid(text: impl ToString) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, text.to_string())
+pub(super) fn invalid(text: impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, text.to_string())
 }
 
-/// `refusal` with the name of the `topic` that it is about.
-pub(super) fn of_topic(topic: &tier::Topic, refusal: &Refusal) -> Refusal {
-    let why = refusal.message.as_deref().unwrap_or_default();
-    Refusal::new(refusal.code, format!("Cannot restore topic {}: {why}", topic.name))
+/// `error` with the name of the `topic` that it is about.
+pub(super) fn of_topic(topic: &tier::Topic, error: &ApiError) -> ApiError {
+    let why = error.message.as_deref().unwrap_or_default();
+    ApiError::new(error.code, format!("Cannot restore topic {}: {why}", topic.name))
 }
 
-pub(super) fn outcome(done: Result<(), Refusal>) -> Outcome {
+pub(super) fn outcome(done: Result<(), ApiError>) -> Outcome {
     match done {
         Ok(()) => Outcome::submit(0, None, SubmitBody::Results(pb::Results::default())),
-        Err(refusal) => Outcome::refused(&refusal),
+        Err(error) => Outcome::refused(&error),
     }
 }
 
-impl Turn<'_> {
-    fn write_tiered(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+impl CommandContext<'_> {
+    fn write_tiered(&mut self, records: Vec<Record>) -> Result<(), ApiError> {
         // An older broker would take a backup for the remote log of a topic that is no longer
         // tiered, and delete it.
         let is_backup = |record: &Record| match record {
@@ -74,16 +74,16 @@ impl Turn<'_> {
         &self,
         new: &Properties,
         old: &Properties,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let is_on = |configs: &Properties| {
             configs.get(BACKUP_AGE).is_some_and(|ms| !ms.trim().starts_with('-'))
         };
         if is_on(new) && !is_on(old) { self.check_buckets() } else { Ok(()) }
     }
 
-    pub(super) fn check_buckets(&self) -> Result<(), Refusal> {
+    pub(super) fn check_buckets(&self) -> Result<(), ApiError> {
         match self.broker_without_bucket() {
-            Some(id) => Err(Refusal::new(
+            Some(id) => Err(ApiError::new(
                 ErrorCode::InvalidConfig,
                 format!("{BACKUP_AGE} needs a bucket: set {URL} on broker {id}."),
             )),
@@ -117,7 +117,7 @@ impl Turn<'_> {
         let done = self.broker_at(NodeId(c.broker_id), c.broker_epoch).map(drop);
         outcome(done.and_then(|()| {
             if self.image().tiers().owner().map_or("", |token| token) != c.previous {
-                return Err(Refusal::bare(ErrorCode::InvalidUpdateVersion));
+                return Err(ApiError::bare(ErrorCode::InvalidUpdateVersion));
             }
             self.write_tiered(vec![TierRecord::Owner(c.token.into()).into()])
         }))
@@ -128,8 +128,8 @@ impl Turn<'_> {
         &self,
         new: &Properties,
         old: &Properties,
-    ) -> Result<(), Refusal> {
-        let refuse = |text| Err(Refusal::new(ErrorCode::InvalidConfig, text));
+    ) -> Result<(), ApiError> {
+        let refuse = |text| Err(ApiError::new(ErrorCode::InvalidConfig, text));
         if !is_tiered("", new) || is_tiered("", old) {
             return Ok(());
         }
@@ -149,7 +149,7 @@ impl Turn<'_> {
         outcome(self.try_change_tier(c))
     }
 
-    fn try_change_tier(&mut self, c: pb::ChangeTier) -> Result<(), Refusal> {
+    fn try_change_tier(&mut self, c: pb::ChangeTier) -> Result<(), ApiError> {
         let broker = self.broker_at(NodeId(c.broker_id), c.broker_epoch)?.id;
         let record = TierRecord::from_pb(*c.change.unwrap_or_default()).map_err(invalid)?;
         let TierRecord::Head((id, number), new) = &record else { return Ok(()) };
@@ -159,10 +159,10 @@ impl Turn<'_> {
             Some(topic) => {
                 let p = topic
                     .partition(*number)
-                    .ok_or_else(|| Refusal::bare(ErrorCode::UnknownTopicOrPartition))?;
+                    .ok_or_else(|| ApiError::bare(ErrorCode::UnknownTopicOrPartition))?;
                 let leads = (p.leader, p.leader_epoch) == (Some(broker), c.leader_epoch);
                 if !leads && !mutant(Mutant::TierUnfenced) {
-                    return Err(Refusal::bare(ErrorCode::FencedLeaderEpoch));
+                    return Err(ApiError::bare(ErrorCode::FencedLeaderEpoch));
                 }
                 let end = old.map_or(-1, |old| old.end());
                 let grows = new
@@ -176,12 +176,12 @@ impl Turn<'_> {
             // its objects.
             None if new.as_ref().is_none_or(|new| old.is_some() && new.gone_ms > 0)
                 && !image.management().deleted().contains_key(id) => {}
-            None => return Err(Refusal::bare(ErrorCode::UnknownTopicId)),
+            None => return Err(ApiError::bare(ErrorCode::UnknownTopicId)),
         }
         let follows = old.map_or(0, |old| old.sequence) == c.previous
             && new.as_ref().is_none_or(|new| new.sequence > c.previous);
         if !follows && !mutant(Mutant::TierUnfenced) {
-            return Err(Refusal::bare(ErrorCode::InvalidUpdateVersion));
+            return Err(ApiError::bare(ErrorCode::InvalidUpdateVersion));
         }
         let mut records = vec![record.into()];
         if image.tiers().owner().is_none() {
@@ -196,7 +196,7 @@ impl Turn<'_> {
 
     /// The record that keeps the producer ids of a cluster that had used those below `used` from
     /// being issued again.
-    pub(super) fn skip_producer_ids(&self, used: i64) -> Result<Option<Record>, Refusal> {
+    pub(super) fn skip_producer_ids(&self, used: i64) -> Result<Option<Record>, ApiError> {
         let next = used.checked_add(PRODUCER_ID_GAP).filter(|next| *next < i64::MAX / 2);
         let next = next.ok_or_else(|| invalid("The backup has no producer ids left."))?;
         let given_out = self.image().next_producer_id();
@@ -215,7 +215,7 @@ impl Turn<'_> {
     }
 
     /// Writes the ACLs, users, quotas and configs of `batch`.
-    pub(super) fn restore_records(&mut self, batch: &Bytes) -> Result<(), Refusal> {
+    pub(super) fn restore_records(&mut self, batch: &Bytes) -> Result<(), ApiError> {
         if batch.is_empty() {
             return Ok(());
         }
@@ -228,7 +228,7 @@ impl Turn<'_> {
     }
 
     /// What is there already is skipped, so that a restore can be repeated.
-    fn try_restore(&mut self, part: &tier::Backup) -> Result<(), Refusal> {
+    fn try_restore(&mut self, part: &tier::Backup) -> Result<(), ApiError> {
         if Backups::of(self.image().tiers()).is_incomplete() {
             return Err(invalid("A restore from a point is unfinished, or was aborted."));
         }
@@ -245,7 +245,7 @@ impl Turn<'_> {
     }
 
     /// Whether `record` is to be written.
-    fn is_restored(&self, record: &Record) -> Result<bool, Refusal> {
+    fn is_restored(&self, record: &Record) -> Result<bool, ApiError> {
         let acls = self.image().acls();
         match record {
             Record::Acl { id, acl } => Ok(acls.get(*id).is_none() && !acls.contains(acl)),
@@ -261,7 +261,7 @@ impl Turn<'_> {
         }
     }
 
-    fn restore_topic(&mut self, t: &tier::Topic) -> Result<(), Refusal> {
+    fn restore_topic(&mut self, t: &tier::Topic) -> Result<(), ApiError> {
         let id = uuid_of(&t.id);
         if self.image().topics().by_id(id).is_some() {
             // A repeated restore may give up what the first could not copy.
@@ -282,7 +282,7 @@ impl Turn<'_> {
     pub(super) fn check_restorable(
         &self,
         t: &tier::Topic,
-    ) -> Result<(usize, LeaderEpoch, Properties), Refusal> {
+    ) -> Result<(usize, LeaderEpoch, Properties), ApiError> {
         let id = uuid_of(&t.id);
         let is_taken = self.image().tiers().of_topic(id).next().is_some()
             || self.image().topics().by_id(id).is_some()
@@ -302,7 +302,7 @@ impl Turn<'_> {
     }
 
     /// The records that create `t`.
-    pub(super) fn restored_topic(&mut self, t: &tier::Topic) -> Result<Vec<Record>, Refusal> {
+    pub(super) fn restored_topic(&mut self, t: &tier::Topic) -> Result<Vec<Record>, ApiError> {
         let id = uuid_of(&t.id);
         let (count, leader_epoch, configs) = self.check_restorable(t)?;
         let placed = self.place(count, usize::try_from(t.replication_factor).unwrap_or(0))?;

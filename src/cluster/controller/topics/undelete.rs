@@ -4,8 +4,8 @@
 //!
 //! # Undelete
 //! The metadata keeps the topic's configs and partitions (`controller/topics/undelete`). Brokers
-//! *shelve* its logs: closed, and renamed like any deleted log but with the topic id
-//! (`log/dir/shelf`). Coordinators move its offsets to the name `deleted:ID`
+//! *trash* its logs: closed, and renamed like any deleted log but with the topic id
+//! (`log/dir/trash`). Coordinators move its offsets to the name `deleted:ID`
 //! (`coordinator/group/offsets/deleted`). Both follow the image alone, so a node that was down
 //! catches up. A transaction that ends meanwhile commits its marker to the metadata, and the
 //! restored partition's leader writes it before any other batch (`metadata/kept_markers`). After a
@@ -21,7 +21,7 @@ use super::INTERNAL_TOPICS;
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Uuid},
     config::{mirror::ORIGIN, policy::TopicState},
-    controller::{backlog::Task, command::Refusal, turn::Turn},
+    controller::{backlog::Task, command::ApiError, context::CommandContext},
     metadata::{
         ConfigResource, PartitionRegistration, Record, Topic,
         features::RECORDS_VERSION_MANAGEMENT,
@@ -60,8 +60,8 @@ fn resume_reassignment(old: &PartitionRegistration, state: &mut PartitionRegistr
     state.set_exceptional(Exceptional { adding, removing, ..rest });
 }
 
-impl Turn<'_> {
-    pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), Refusal> {
+impl CommandContext<'_> {
+    pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), ApiError> {
         let (id, keep_ms) = (topic.id, self.policy().undelete_ms);
         let configs = self.image().configs().topic(&topic.name);
         super::protected::forbid(&configs, "delete it")?;
@@ -82,10 +82,10 @@ impl Turn<'_> {
         self.write_gated(RECORDS_VERSION_MANAGEMENT, what, records)
     }
 
-    fn retained(&self, id: Uuid) -> Result<Retained, Refusal> {
+    fn retained(&self, id: Uuid) -> Result<Retained, ApiError> {
         let text = || format!("No deleted topic has the id {id}: it has expired, or was restored.");
         let kept = self.image().management().deleted().get(&id).cloned();
-        kept.ok_or_else(|| Refusal::new(ErrorCode::UnknownTopicId, text()))
+        kept.ok_or_else(|| ApiError::new(ErrorCode::UnknownTopicId, text()))
     }
 
     /// Returns a warning if the topic comes back with fewer replicas.
@@ -93,7 +93,7 @@ impl Turn<'_> {
         &mut self,
         id: Uuid,
         name: &str,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, ApiError> {
         // The response to an earlier attempt may have been lost.
         if self.image().topics().id_of(name) == Some(id) {
             return Ok(None);
@@ -101,7 +101,7 @@ impl Turn<'_> {
         let kept = self.retained(id)?;
         if INTERNAL_TOPICS.contains(&name) {
             let text = format!("Topic name '{name}' is reserved for an internal topic.");
-            return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
+            return Err(ApiError::new(ErrorCode::InvalidTopicException, text));
         }
         self.check_loaded(id)?;
         self.check_name(name, &Default::default())?;
@@ -119,7 +119,8 @@ impl Turn<'_> {
             key: key.clone(),
             value: Some(value.clone()),
         }));
-        // One epoch for all partitions tells what was written before the deletion from what follows.
+        // One epoch for all partitions separates what was written before the deletion from what
+        // follows.
         let last_epoch = kept.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0);
         let mut states = Vec::with_capacity(kept.partitions.len());
         for (partition, old) in (0..).zip(&kept.partitions) {
@@ -132,7 +133,7 @@ impl Turn<'_> {
                     kept.topic.name,
                     complete.map(|id| id.0).collect::<Vec<_>>(),
                 );
-                Refusal::new(ErrorCode::BrokerNotAvailable, text)
+                ApiError::new(ErrorCode::BrokerNotAvailable, text)
             })?;
             states.push(state);
         }
@@ -271,7 +272,7 @@ impl Turn<'_> {
         }
     }
 
-    pub(in crate::controller) fn purge(&mut self, id: Uuid) -> Result<(), Refusal> {
+    pub(in crate::controller) fn purge(&mut self, id: Uuid) -> Result<(), ApiError> {
         self.retained(id)?;
         self.draft.push(ManagementRecord::ForgetDeletedTopic(id).into());
         Ok(())

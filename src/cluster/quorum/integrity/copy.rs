@@ -4,7 +4,7 @@
 //! part of the copy. They may also be older than the node's last vote and acknowledgement.
 //!
 //! Invariants:
-//! - A voter from a copy has *forgotten*, like one with a new disk (`voters/standing`): it votes only
+//! - A voter from a copy has *forgotten*, like one with a new disk (`voters/status`): it votes only
 //!   once the others have said what it owes. That is durable before any evidence goes. Owing the
 //!   flushed position instead would be too little, and would block a quorum that is restored whole.
 //! - Only the operator gives up valid entries that lie behind a gap or a corrupt checkpoint.
@@ -49,17 +49,17 @@ pub fn accept_copy(
     voter: Option<NodeId>,
     by: CopyFoundBy,
 ) -> Result<Range<Offset>, QuorumError> {
-    let folder = metadata_dir.join(METADATA_DIR_NAME);
-    let storage = |source| QuorumError::Storage { path: folder.clone(), source };
+    let partition_dir = metadata_dir.join(METADATA_DIR_NAME);
+    let storage = |source| QuorumError::Storage { path: partition_dir.clone(), source };
     let mut given_up = 0..0;
     if let Some(node) = voter {
-        let mut survey = Survey::take(fs, &folder, Checkpoints::Newest).map_err(storage)?;
+        let mut survey = Survey::take(fs, &partition_dir, Checkpoints::Newest).map_err(storage)?;
         let is_empty = survey.reached.is_none() && survey.lost.is_some();
         if is_empty && by == CopyFoundBy::Operator {
             return Err(QuorumError::Corrupt(format!(
                 "{} has neither a valid checkpoint nor the start of the metadata log. Start the \
                  node with the other controllers, use another copy, or run `vltava recover`",
-                folder.display()
+                partition_dir.display()
             )));
         }
         // The entries that name the other voters are among the missing ones.
@@ -71,8 +71,9 @@ pub fn accept_copy(
             survey.forget_vote(&**fs).map_err(storage)?;
         }
     }
-    move_aside(&**fs, &folder, &folder.join(image_store::FILE_NAME)).map_err(storage)?;
-    StorePlace::new(Arc::clone(fs), &folder).remove().map_err(storage)?;
+    move_aside(&**fs, &partition_dir, &partition_dir.join(image_store::FILE_NAME))
+        .map_err(storage)?;
+    StorePlace::new(Arc::clone(fs), &partition_dir).remove().map_err(storage)?;
     Ok(given_up)
 }
 
@@ -90,15 +91,15 @@ impl Survey {
         let owed_end = self.state.owed.take().map_or(0, |owed| owed.offset + 1);
         (self.state.forgot, self.state_changed) = (true, true);
         self.repair(fs)?;
-        fs.remove_file(&self.folder.join(mark::FILE_NAME))?;
-        fs.sync_dir(&self.folder)?;
+        fs.remove_file(&self.partition_dir.join(mark::FILE_NAME))?;
+        fs.sync_dir(&self.partition_dir)?;
         Ok(self.reached_end()..owed_end)
     }
 
     /// Leaves the evidence, so that the start repairs the log from other voters, or refuses.
     fn forget_vote(&mut self, fs: &dyn Fs) -> io::Result<()> {
         self.state.forgot = true;
-        let path = self.folder.join(vote_file::FILE_NAME);
+        let path = self.partition_dir.join(vote_file::FILE_NAME);
         fs.write_atomic(&path, self.state.encode().as_bytes())
     }
 }

@@ -37,9 +37,9 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    /// The mark in `folder`; `None` if it is missing or torn, which a power cut may cause.
-    pub(crate) fn read(fs: &dyn Fs, folder: &Path) -> io::Result<Option<Self>> {
-        let file = if_present(fs.open(&folder.join(FILE_NAME), OpenMode::Read))?;
+    /// The mark in `partition_dir`; `None` if it is missing or torn, which a power cut may cause.
+    pub(crate) fn read(fs: &dyn Fs, partition_dir: &Path) -> io::Result<Option<Self>> {
+        let file = if_present(fs.open(&partition_dir.join(FILE_NAME), OpenMode::Read))?;
         let Some(file) = file else { return Ok(None) };
         let mut bytes = [0; BYTES];
         match file.read_exact_at(&mut bytes, 0) {
@@ -76,8 +76,13 @@ pub(crate) struct MarkFile {
 }
 
 impl MarkFile {
-    pub(crate) fn new(fs: Arc<dyn Fs>, folder: &Path, mark: Mark, appended: Option<LogId>) -> Self {
-        Self { fs, path: folder.join(FILE_NAME), mark, appended }
+    pub(crate) fn new(
+        fs: Arc<dyn Fs>,
+        partition_dir: &Path,
+        mark: Mark,
+        appended: Option<LogId>,
+    ) -> Self {
+        Self { fs, path: partition_dir.join(FILE_NAME), mark, appended }
     }
 
     /// Opens the file each time, so that a deleted or replaced one is written again.

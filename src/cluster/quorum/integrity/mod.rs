@@ -76,11 +76,12 @@ pub fn verify_at_rest(
     metadata_dir: &Path,
 ) -> Result<Vec<MetadataFinding>, QuorumError> {
     has_metadata(&**fs, metadata_dir)?;
-    let folder = metadata_dir.join(METADATA_DIR_NAME);
-    let survey = Survey::take(fs, &folder, Checkpoints::All);
-    let mut findings =
-        survey.map_err(|source| QuorumError::Storage { path: folder.clone(), source })?.findings;
-    findings.extend(StorePlace::new(Arc::clone(fs), &folder).verify());
+    let partition_dir = metadata_dir.join(METADATA_DIR_NAME);
+    let survey = Survey::take(fs, &partition_dir, Checkpoints::All);
+    let mut findings = survey
+        .map_err(|source| QuorumError::Storage { path: partition_dir.clone(), source })?
+        .findings;
+    findings.extend(StorePlace::new(Arc::clone(fs), &partition_dir).verify());
     findings.extend(small_files::verify(&**fs, metadata_dir));
     Ok(findings)
 }

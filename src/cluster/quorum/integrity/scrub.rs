@@ -79,7 +79,7 @@ impl Scrubber {
             findings.extend(disk.scrub_vote());
             Ok(findings)
         });
-        let unreadable = |e| vec![MetadataFinding::new(&self.log.disk().folder, e)];
+        let unreadable = |e| vec![MetadataFinding::new(&self.log.disk().partition_dir, e)];
         let mut findings = small.await.unwrap_or_else(unreadable);
         findings.extend(self.scrub_log().await.unwrap_or_else(unreadable));
         findings

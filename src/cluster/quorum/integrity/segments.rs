@@ -76,17 +76,17 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Reads the segments in `folder`. `checkpoint` and `flushed` are positions with trusted epochs.
+    /// Reads the segments in `partition_dir`. `checkpoint` and `flushed` are positions with trusted epochs.
     pub(super) fn read(
         fs: &dyn Fs,
-        folder: &Path,
+        partition_dir: &Path,
         checkpoint: Position,
         flushed: Position,
     ) -> io::Result<Self> {
         let mut scan = Self::default();
-        for entry in if_present(fs.read_dir(folder))?.unwrap_or_default() {
+        for entry in if_present(fs.read_dir(partition_dir))?.unwrap_or_default() {
             let Some((base, names::LOG)) = names::parse_file(&entry.name) else { continue };
-            let segment = Segment { path: folder.join(&entry.name), base, len: entry.len };
+            let segment = Segment { path: partition_dir.join(&entry.name), base, len: entry.len };
             scan.segment(fs, &segment, checkpoint, flushed).map_err(in_file(&segment.path))?;
             scan.segments.push(segment);
         }
@@ -179,7 +179,7 @@ impl Scan {
         }
     }
 
-    /// Adds the held entry to its run.
+    /// Adds the `held` entry to its run.
     fn release(&mut self) {
         let Some((at, piece)) = self.held.take() else { return };
         self.newest = types::log_id_at(at);

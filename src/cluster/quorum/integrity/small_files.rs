@@ -46,10 +46,10 @@ pub(crate) fn scrub_identity(
     expected: &MetaProperties,
 ) -> Option<MetadataFinding> {
     let finding = verify_identity(fs, dir, Some(expected))?;
-    let folder = dir.join(METADATA_DIR_NAME);
+    let partition_dir = dir.join(METADATA_DIR_NAME);
     // Without the metadata log this may be the mount point of a disk that is gone: do not format it.
-    let rewritten = fs.read_dir(&folder).and_then(|_| {
-        copy_aside(fs, &folder, &finding.file, 0)?;
+    let rewritten = fs.read_dir(&partition_dir).and_then(|_| {
+        copy_aside(fs, &partition_dir, &finding.file, 0)?;
         let lines =
             expected.pairs().into_iter().map(|(key, value)| properties::line(key, &value) + "\n");
         fs.write_atomic(&finding.file, lines.collect::<String>().as_bytes())

@@ -41,7 +41,7 @@ pub(crate) enum Checkpoints {
 /// The state of a metadata directory.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    pub(super) folder: PathBuf,
+    pub(super) partition_dir: PathBuf,
     pub(crate) findings: Vec<MetadataFinding>,
     /// The newest valid checkpoint.
     pub(crate) checkpoint: Option<(CheckpointFile, Header, Image)>,
@@ -64,9 +64,9 @@ pub(crate) struct Survey {
     pub(super) corrupt_checkpoints: Vec<PathBuf>,
 }
 
-fn evict(fs: &dyn Fs, folder: &Path) -> io::Result<()> {
-    for entry in if_present(fs.read_dir(folder))?.iter().flatten().filter(|e| !e.is_dir) {
-        let path = folder.join(&entry.name);
+fn evict(fs: &dyn Fs, partition_dir: &Path) -> io::Result<()> {
+    for entry in if_present(fs.read_dir(partition_dir))?.iter().flatten().filter(|e| !e.is_dir) {
+        let path = partition_dir.join(&entry.name);
         if let Some(file) = if_present(fs.open(&path, OpenMode::Read)).map_err(in_file(&path))? {
             file.evict(0, entry.len);
         }
@@ -75,18 +75,23 @@ fn evict(fs: &dyn Fs, folder: &Path) -> io::Result<()> {
 }
 
 impl Survey {
-    pub(crate) fn take(fs: &Arc<dyn Fs>, folder: &Path, which: Checkpoints) -> io::Result<Self> {
+    pub(crate) fn take(
+        fs: &Arc<dyn Fs>,
+        partition_dir: &Path,
+        which: Checkpoints,
+    ) -> io::Result<Self> {
         if which == Checkpoints::All {
-            evict(&**fs, folder)?;
+            evict(&**fs, partition_dir)?;
         }
         // In this order a running member's writes only add to what the earlier files promise.
-        let mark = Mark::read(&**fs, folder)?.unwrap_or_default();
-        let mut survey = Self { folder: folder.to_owned(), mark, ..Self::default() };
+        let mark = Mark::read(&**fs, partition_dir)?.unwrap_or_default();
+        let mut survey = Self { partition_dir: partition_dir.to_owned(), mark, ..Self::default() };
         let stored = survey.read_state(&**fs)?;
         let named = survey.read_checkpoints(fs, which)?;
         let header = survey.checkpoint.as_ref().map(|(_, h, _)| h.clone()).unwrap_or_default();
         let covered = header.position();
-        let mut scan = Scan::read(&**fs, folder, covered, types::position(mark.flushed.as_ref()))?;
+        let mut scan =
+            Scan::read(&**fs, partition_dir, covered, types::position(mark.flushed.as_ref()))?;
         survey.findings.append(&mut scan.findings);
         survey.segments = scan.segments;
         survey.segments_end = types::position(scan.newest.as_ref()).offset + 1;
@@ -112,7 +117,7 @@ impl Survey {
         }
         if purged.offset > covered.offset && survey.corrupt_checkpoints.is_empty() {
             let cause = format!("the checkpoint that covers offset {} is missing", purged.offset);
-            survey.findings.push(MetadataFinding::new(folder, cause));
+            survey.findings.push(MetadataFinding::new(partition_dir, cause));
         }
         survey.check_vote(stored, last);
         let flushed = mark.flushed.filter(|id| Some(*id) > types::log_id_at(purged));
@@ -122,7 +127,7 @@ impl Survey {
             let short = (purged.offset < before_run && last.is_some()).then_some(purged.offset);
             if let Some(after) = lost_from.or(short) {
                 let cause = format!("the segment that holds offset {} is missing", after + 1);
-                survey.findings.push(MetadataFinding::new(folder, cause));
+                survey.findings.push(MetadataFinding::new(partition_dir, cause));
             }
         }
         let owed = survey.lost.max(survey.state.owed.and_then(types::log_id_at));
@@ -133,7 +138,7 @@ impl Survey {
     }
 
     fn read_state(&mut self, fs: &dyn Fs) -> io::Result<Option<QuorumState>> {
-        let path = self.folder.join(vote_file::FILE_NAME);
+        let path = self.partition_dir.join(vote_file::FILE_NAME);
         let stored = match QuorumState::read(fs, &path) {
             Err(e) if e.kind() == io::ErrorKind::InvalidData => {
                 self.findings.push(MetadataFinding::new(&path, e));
@@ -152,7 +157,7 @@ impl Survey {
         fs: &Arc<dyn Fs>,
         which: Checkpoints,
     ) -> io::Result<Option<LogId>> {
-        let dir = CheckpointDir::new(Arc::clone(fs), &self.folder);
+        let dir = CheckpointDir::new(Arc::clone(fs), &self.partition_dir);
         let all = dir.list()?;
         for at in &all {
             if self.checkpoint.is_some() && which == Checkpoints::Newest {
@@ -188,7 +193,8 @@ impl Survey {
             }
             None => "the file is missing".to_owned(),
         };
-        self.findings.push(MetadataFinding::new(&self.folder.join(vote_file::FILE_NAME), cause));
+        self.findings
+            .push(MetadataFinding::new(&self.partition_dir.join(vote_file::FILE_NAME), cause));
         (self.state.forgot, self.state_corrupt) = (true, true);
     }
 
@@ -206,7 +212,7 @@ impl Survey {
         }
         let [from, to] = [newest, flushed].map(|id| types::position(id.as_ref()).offset + 1);
         let finding = tail.unwrap_or_else(|| {
-            let missing = || self.folder.join(names::file(from, names::LOG));
+            let missing = || self.partition_dir.join(names::file(from, names::LOG));
             let path = self.segments.last().map_or_else(missing, |s| s.path.clone());
             let cause = "synced entries are missing: a segment is truncated, outdated or missing";
             MetadataFinding::new(&path, cause)
@@ -241,7 +247,7 @@ impl Survey {
              storage accept-copy -c FILE`{}",
             findings.join("; "),
             reached + 1,
-            self.folder.display(),
+            self.partition_dir.display(),
             give_up.unwrap_or_default(),
         ))
     }

@@ -34,17 +34,17 @@ use crate::{
         integrity::{MetadataFinding, small_files::scrub_identity},
         lineage,
         rpc::{
+            foreign_peer::{self, Suspects},
             network::{
                 Caller, DIVERGED, INCONSISTENT_CLUSTER_ID, INCONSISTENT_HISTORY, MESSAGE_BYTES_MAX,
-                refusal_code, said,
+                rejection_code, status_text,
             },
-            stranger::{self, Suspects},
         },
         settings::{Leadership, METADATA_DIR_NAME, ObserverSettings, QuorumError, Voter},
         statistics::STATISTICS,
         storage::{
             checkpoint::{CheckpointError, Parser},
-            image_keeper::{Beside, ImageKeeper},
+            image_keeper::{ImageKeeper, OtherStorage},
             image_store::{ImageStore, StorePlace},
         },
         types,
@@ -59,7 +59,7 @@ const AVOID: Duration = Duration::from_secs(2);
 /// More than the pings and window updates of a connection whose stream is stuck.
 const PROGRESS_BYTES: usize = 2048;
 /// Pause after an address where no controller of ours listens.
-const STRANGER_PAUSE: Duration = Duration::from_secs(1);
+const FOREIGN_PEER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Follows the quorum. Dropping it ends the stream.
 #[derive(Debug)]
@@ -80,8 +80,8 @@ pub struct Observer {
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
 enum StreamEnd {
-    #[error("{}", said(.0))]
-    Refused(#[from] Status),
+    #[error("{}", status_text(.0))]
+    Rejected(#[from] Status),
     #[error("invalid controller address")]
     Address,
     #[error("the controller sent an invalid batch: {0}")]
@@ -102,7 +102,7 @@ enum StreamEnd {
     Leaderless,
 }
 
-/// A controller to ask.
+/// A controller to query.
 #[derive(Debug, Clone)]
 struct Target {
     /// Its node id, where it is known.
@@ -131,7 +131,7 @@ impl Observer {
     /// Begins to follow. Returns at once: the first image is empty.
     ///
     /// # Errors
-    /// `Settings` without a controller to ask or with a cluster id that cannot be sent.
+    /// `Settings` without a controller to query or with a cluster id that cannot be sent.
     pub fn start(settings: ObserverSettings) -> Result<Self, QuorumError> {
         if settings.voters.is_empty() && settings.bootstrap.is_empty() {
             let rule = "controller.quorum.voters: an observer needs at least one controller";
@@ -275,7 +275,8 @@ impl Follower {
             }
         };
         let subscription = self.publisher.subscribe();
-        let keeper = ImageKeeper { beside: Beside::Nothing, place, store, subscription };
+        let keeper =
+            ImageKeeper { other_storage: OtherStorage::Nothing, place, store, subscription };
         let keeper = Some(tokio::spawn(keeper.run()));
         *self.keeper.lock().unwrap_or_else(PoisonError::into_inner) = keeper;
     }
@@ -283,10 +284,10 @@ impl Follower {
     async fn run(mut self, files: Option<(Arc<LogDir>, StorePlace)>) {
         let Some((dir, place)) = files else { return self.follow_all().await };
         self.remember(&dir, place).await;
-        let (fs, folder) = (Arc::clone(dir.fs()), dir.path().join(METADATA_DIR_NAME));
+        let (fs, partition_dir) = (Arc::clone(dir.fs()), dir.path().join(METADATA_DIR_NAME));
         let stored = tokio::task::spawn_blocking({
-            let (fs, folder) = (Arc::clone(&fs), folder.clone());
-            move || lineage::read(&*fs, &folder)
+            let (fs, partition_dir) = (Arc::clone(&fs), partition_dir.clone());
+            move || lineage::read(&*fs, &partition_dir)
         });
         let stored = stored.await.map_err(std::io::Error::other).and_then(|read| read);
         let stored = stored.unwrap_or_else(|e| {
@@ -297,7 +298,7 @@ impl Follower {
         lineage.set(stored);
         tokio::select! {
             () = self.follow_all() => {}
-            () = lineage.keep(fs, folder, stored) => {}
+            () = lineage.keep(fs, partition_dir, stored) => {}
         }
     }
 
@@ -322,39 +323,39 @@ impl Follower {
             self.checkpoint = None;
             self.leadership.send_modify(|l| l.leader = None);
             let mut pause = self.settings.timeouts.retry_backoff;
-            if let StreamEnd::Refused(status) = &end
-                && stranger::is_suspect(status)
+            if let StreamEnd::Rejected(status) = &end
+                && foreign_peer::is_suspect(status)
             {
                 self.suspects.look(controller.clone(), status);
-                if self.suspects.is_stranger(controller) {
-                    pause = pause.max(STRANGER_PAUSE);
+                if self.suspects.is_foreign_peer(controller) {
+                    pause = pause.max(FOREIGN_PEER_PAUSE);
                 }
                 tokio::time::sleep(pause).await;
                 continue;
             }
-            let said = end.to_string();
+            let message = end.to_string();
             let code = match &end {
-                StreamEnd::Refused(status) => refusal_code(status),
+                StreamEnd::Rejected(status) => rejection_code(status),
                 _ => "",
             };
             let is_foreign = [INCONSISTENT_HISTORY, DIVERGED].contains(&code);
             if is_foreign {
-                self.publisher.lineage.note_conflict(&said);
-                pause = pause.max(STRANGER_PAUSE);
+                self.publisher.lineage.note_conflict(&message);
+                pause = pause.max(FOREIGN_PEER_PAUSE);
             }
             if code == DIVERGED {
                 self.publisher.lineage.diverge();
             }
-            let before = complaints.insert(controller.clone(), said.clone());
-            if before.as_ref() == Some(&said) {
-                tracing::debug!(controller, "The metadata stream ended: {said}");
+            let before = complaints.insert(controller.clone(), message.clone());
+            if before.as_ref() == Some(&message) {
+                tracing::debug!(controller, "The metadata stream ended: {message}");
             } else if is_foreign
                 || code == INCONSISTENT_CLUSTER_ID
                 || matches!(end, StreamEnd::Load(_))
             {
-                tracing::error!(controller, "{said}");
+                tracing::error!(controller, "{message}");
             } else {
-                tracing::info!(controller, "The metadata stream ended: {said}");
+                tracing::info!(controller, "The metadata stream ended: {message}");
             }
             tokio::time::sleep(pause).await;
         }
@@ -414,18 +415,18 @@ impl Follower {
         self.report(&reports);
         let opening = client.observe(self.caller.sign(ReceiverStream::new(outgoing)));
         // One silent controller is skipped quickly. If all seem silent, the network may be slow.
-        let patience = timeouts.request * (1 + *unopened / 3).min(5);
-        let opened = tokio::time::timeout(patience, opening).await;
+        let timeout = timeouts.request * (1 + *unopened / 3).min(5);
+        let opened = tokio::time::timeout(timeout, opening).await;
         *unopened = unopened.saturating_add(u32::from(opened.is_err()));
         let mut stream = opened.map_err(|_| StreamEnd::Silent)??.into_inner();
         *unopened = 0;
         let mut tick = tokio::time::interval(REPORT_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // A controller says something every so often; and it may be one that nobody elects.
-        let (mut heard, mut led) = (Instant::now(), Instant::now());
+        let (mut last_contact, mut led) = (Instant::now(), Instant::now());
         loop {
             let quick = self.quick_silence(target.id).filter(|quick| *quick < timeouts.fetch);
-            let silent_at = heard + quick.unwrap_or(timeouts.fetch);
+            let silent_at = last_contact + quick.unwrap_or(timeouts.fetch);
             tokio::select! {
                 biased;
                 next = stream.message() => {
@@ -433,10 +434,10 @@ impl Follower {
                     STATISTICS.responses.add(1);
                     received.store(0, Relaxed);
                     let applied = self.take(observation, target.id)?;
-                    heard = Instant::now();
+                    last_contact = Instant::now();
                     if self.leadership.borrow().leader.is_some() {
-                        led = heard;
-                    } else if heard >= led + timeouts.fetch {
+                        led = last_contact;
+                    } else if last_contact >= led + timeouts.fetch {
                         return Err(StreamEnd::Leaderless);
                     }
                     if applied {
@@ -447,8 +448,8 @@ impl Follower {
                 () = sleep_until(silent_at.min(led + timeouts.fetch)) => {
                     // A message is arriving over a thin link. A new stream would begin it again.
                     if received.swap(0, Relaxed) >= PROGRESS_BYTES {
-                        heard = Instant::now();
-                        led = heard;
+                        last_contact = Instant::now();
+                        led = last_contact;
                         continue;
                     }
                     if Instant::now() < silent_at {
@@ -480,8 +481,8 @@ impl Follower {
             }
         }
         self.high_watermark.send_if_modified(|known| {
-            let told = o.high_watermark >= 0;
-            let newer = told && (o.high_watermark > *known || *known == i64::MAX);
+            let advertised = o.high_watermark >= 0;
+            let newer = advertised && (o.high_watermark > *known || *known == i64::MAX);
             if newer {
                 *known = o.high_watermark;
             }
@@ -510,7 +511,7 @@ impl Follower {
         Ok(applied)
     }
 
-    /// The voters changed, or are told for the first time.
+    /// The voters changed, or are received for the first time.
     fn learn(&self, voters: pb::Voters) {
         let ids: BTreeSet<i32> = voters.sets.iter().flat_map(|s| s.ids.iter().copied()).collect();
         let nodes = voters.nodes.into_iter().filter(|n| ids.contains(&n.id));
@@ -522,13 +523,14 @@ impl Follower {
 
     /// The voters are configured, but one may say itself that it listens elsewhere.
     fn learn_moves(&self, voters: &pb::Voters) {
-        let told = voters.nodes.iter().filter(|n| n.told);
-        let told: Vec<Voter> = told.filter_map(|n| types::voter_from_pb(n.clone()).ok()).collect();
+        let advertised = voters.nodes.iter().filter(|n| n.told);
+        let advertised: Vec<Voter> =
+            advertised.filter_map(|n| types::voter_from_pb(n.clone()).ok()).collect();
         self.voters.send_if_modified(|known| {
             let mut next = known.to_vec();
             for voter in &mut next {
-                if let Some(told) = told.iter().find(|t| t.id == voter.id) {
-                    (voter.host, voter.port) = (told.host.clone(), told.port);
+                if let Some(advertised) = advertised.iter().find(|t| t.id == voter.id) {
+                    (voter.host, voter.port) = (advertised.host.clone(), advertised.port);
                 }
             }
             let changed = next[..] != known[..];

@@ -1,4 +1,4 @@
-//! `Observe`, answered: one stream an observer, of all that is committed after its position; a
+//! Serves `Observe`: one stream an observer, of all that is committed after its position; a
 //! checkpoint first if the log begins later. Uses `base`, `pb`.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
@@ -14,6 +14,7 @@ use crate::{
     pb::quorum::{self as pb, observation::What, observers_server},
     quorum::{
         entry,
+        maintenance::followers::Followers,
         rpc::{
             network::{DIVERGED, PART_BYTES},
             peer_check::{PeerCheck, Visitor},
@@ -24,7 +25,6 @@ use crate::{
             log_store::{LogStore, READ_BYTES_MAX},
         },
         types,
-        upkeep::followers::Followers,
         voters::VoterChanges,
     },
 };
@@ -39,7 +39,7 @@ pub(crate) struct Feed {
     pub(crate) followers: Arc<Followers>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) changes: Arc<VoterChanges>,
-    /// An observer is told something at least this often: a part of the silence that it bears.
+    /// An observer is sent a message at least this often: a part of the silence that it bears.
     pub(crate) news_every: Duration,
 }
 
@@ -75,7 +75,7 @@ impl observers_server::Observers for ObserverService {
             at,
             is_checked: false,
             checkpoint: None,
-            told: None,
+            sent_voters: None,
             news_due,
         };
         one.report(at);
@@ -103,9 +103,9 @@ struct Follower {
     is_checked: bool,
     /// A checkpoint being sent, and the bytes sent of it.
     checkpoint: Option<(CheckpointFile, u64)>,
-    /// The voters that it was told.
-    told: Option<pb::Voters>,
-    /// When it is told something at the latest, however often it reports.
+    /// The voters that it was sent.
+    sent_voters: Option<pb::Voters>,
+    /// When it is sent a message at the latest, however often it reports.
     news_due: Instant,
 }
 
@@ -129,13 +129,13 @@ impl Follower {
         let leader = *self.feed.leadership.borrow();
         let mut voters = types::voters_to_pb(&self.feed.changes.members());
         for node in &mut voters.nodes {
-            if let Some((host, port)) = self.feed.changes.peers.told(NodeId(node.id)) {
+            if let Some((host, port)) = self.feed.changes.peers.advertised(NodeId(node.id)) {
                 (node.host, node.port, node.told) = (host, u32::from(port), true);
             }
         }
-        let voters = (self.told.as_ref() != Some(&voters)).then_some(voters);
+        let voters = (self.sent_voters.as_ref() != Some(&voters)).then_some(voters);
         if voters.is_some() {
-            self.told.clone_from(&voters);
+            self.sent_voters.clone_from(&voters);
         }
         self.news_due = Instant::now() + self.feed.news_every;
         pb::Observation {
@@ -242,7 +242,7 @@ impl Follower {
         let mut out = BytesMut::new();
         for e in &entries {
             if e.log_id.index != next && out.is_empty() {
-                // Purged since the bounds were asked for.
+                // Purged since the bounds were queried.
                 return Ok(None);
             }
             let batch = entry::encode(e).map_err(|e| Status::internal(e.to_string()))?;

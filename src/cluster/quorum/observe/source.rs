@@ -53,7 +53,7 @@ pub trait MetadataSource: Send + Sync + fmt::Debug {
 }
 
 #[derive(Debug)]
-struct Fan {
+struct Broadcast {
     image: Arc<Image>,
     subscribers: Vec<mpsc::UnboundedSender<Update>>,
 }
@@ -61,7 +61,7 @@ struct Fan {
 /// Hands updates to subscribers.
 #[derive(Debug)]
 pub(crate) struct Publisher {
-    fan: Mutex<Fan>,
+    broadcast: Mutex<Broadcast>,
     position: watch::Sender<Position>,
     /// Follows the images.
     pub(crate) lineage: Lineage,
@@ -72,34 +72,38 @@ impl Publisher {
         let position = watch::Sender::new(image.position);
         let lineage = Lineage::default();
         lineage.follow(&Image::default(), &image);
-        Self { fan: Mutex::new(Fan { image, subscribers: Vec::new() }), position, lineage }
+        Self {
+            broadcast: Mutex::new(Broadcast { image, subscribers: Vec::new() }),
+            position,
+            lineage,
+        }
     }
 
-    fn fan(&self) -> MutexGuard<'_, Fan> {
+    fn broadcast(&self) -> MutexGuard<'_, Broadcast> {
         // Nothing below panics halfway through a change.
-        self.fan.lock().unwrap_or_else(PoisonError::into_inner)
+        self.broadcast.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// To be called in commit order, by one caller.
     pub(crate) fn publish(&self, update: Update) {
         let position = update.image.position;
-        let mut fan = self.fan();
-        self.lineage.follow(&fan.image, &update.image);
-        fan.image = Arc::clone(&update.image);
-        fan.subscribers.retain(|s| s.send(update.clone()).is_ok());
-        drop(fan);
+        let mut broadcast = self.broadcast();
+        self.lineage.follow(&broadcast.image, &update.image);
+        broadcast.image = Arc::clone(&update.image);
+        broadcast.subscribers.retain(|s| s.send(update.clone()).is_ok());
+        drop(broadcast);
         self.position.send_replace(position);
     }
 
     pub(crate) fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.fan().image)
+        Arc::clone(&self.broadcast().image)
     }
 
     pub(crate) fn subscribe(&self) -> Subscription {
         let (tx, updates) = mpsc::unbounded_channel();
-        let mut fan = self.fan();
-        fan.subscribers.push(tx);
-        Subscription { image: Arc::clone(&fan.image), updates }
+        let mut broadcast = self.broadcast();
+        broadcast.subscribers.push(tx);
+        Subscription { image: Arc::clone(&broadcast.image), updates }
     }
 
     /// Follows the place in the log of the latest image.
@@ -109,7 +113,7 @@ impl Publisher {
 
     /// Lets go of all subscribers: their streams end.
     pub(crate) fn close(&self) {
-        self.fan().subscribers.clear();
+        self.broadcast().subscribers.clear();
     }
 }
 

@@ -89,7 +89,7 @@ impl Dial for TlsDial {
             let step = steps.begin(Step::Tls);
             match handshake::connect(socket, host, &tls).await.inspect(|_| step.succeed()) {
                 Ok(stream) => Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>),
-                Err(Failure::Refused(why)) => Err(io::Error::new(io::ErrorKind::InvalidData, why)),
+                Err(Failure::Rejected(why)) => Err(io::Error::new(io::ErrorKind::InvalidData, why)),
                 Err(Failure::Io(e)) => Err(e),
             }
         })

@@ -2,7 +2,7 @@
 //!
 //! TCP repeats a lost packet after more than a round trip, and doubles that for each further loss.
 //! Over a long distance such a gap outlasts the timeouts, and healthy leaders are replaced. The
-//! leader measures its appends, and tells each follower its slack in a header.
+//! leader measures its appends, and sends each follower its slack in a header.
 //! Only the fastest recent append counts, so a pause of a node slows down no failover.
 
 use std::{

@@ -1,4 +1,4 @@
-//! The controller listener: one port that speaks gRPC and Kafka. The first four bytes tell which:
+//! The controller listener: one port that speaks gRPC and Kafka. The first four bytes decide which:
 //! `PRI ` opens HTTP/2, `NODE` the login before it where nodes have to log in (`login`), anything else is
 //! a Kafka frame. All may come under TLS. Uses `net`, `security`.
 
@@ -34,7 +34,7 @@ use crate::{
     metadata::acls::ResourceKind,
     net::{
         Descriptors, Stream,
-        handshake::{self, accept_or_tell},
+        handshake::{self, accept_or_log},
         listener::canonical,
     },
     quorum::rpc::login::{self, Gate},
@@ -84,10 +84,10 @@ pub fn serve(
     let (stop, stopping) = watch::channel(false);
     let (grpc, incoming) = mpsc::channel::<io::Result<Caller>>(64);
     let mut tasks = JoinSet::new();
-    let entrance =
-        Entrance { tls, gate, grpc, kafka, routes: routes.clone(), stopping: stopping.clone() };
-    tasks.spawn(accept(listener, entrance, stopping.clone()));
-    tasks.spawn(serve_grpc(routes, ReceiverStream::new(incoming).boxed(), stop_asked(stopping)));
+    let acceptor =
+        Acceptor { tls, gate, grpc, kafka, routes: routes.clone(), stopping: stopping.clone() };
+    tasks.spawn(accept(listener, acceptor, stopping.clone()));
+    tasks.spawn(serve_grpc(routes, ReceiverStream::new(incoming).boxed(), wait_for_stop(stopping)));
     Ok(ControllerListener { local_addr, stop, tasks })
 }
 
@@ -105,14 +105,14 @@ async fn serve_grpc(
     }
 }
 
-async fn stop_asked(mut stopping: watch::Receiver<bool>) {
+async fn wait_for_stop(mut stopping: watch::Receiver<bool>) {
     // An error means that the sender is gone: stop as well.
     let _ = stopping.wait_for(|stop| *stop).await;
 }
 
 /// What becomes of connections.
 #[derive(Clone)]
-struct Entrance {
+struct Acceptor {
     tls: Option<Arc<Server>>,
     gate: Option<Arc<dyn Gate>>,
     grpc: mpsc::Sender<io::Result<Caller>>,
@@ -121,9 +121,9 @@ struct Entrance {
     stopping: watch::Receiver<bool>,
 }
 
-async fn accept(listener: TcpListener, entrance: Entrance, stopping: watch::Receiver<bool>) {
+async fn accept(listener: TcpListener, acceptor: Acceptor, stopping: watch::Receiver<bool>) {
     let mut unknown = JoinSet::new();
-    let mut stop = std::pin::pin!(stop_asked(stopping));
+    let mut stop = std::pin::pin!(wait_for_stop(stopping));
     let mut fails = false;
     loop {
         while unknown.try_join_next().is_some() {}
@@ -144,9 +144,9 @@ async fn accept(listener: TcpListener, entrance: Entrance, stopping: watch::Rece
             Ok((stream, from)) => {
                 fails = false;
                 let from = canonical(from);
-                let entrance = entrance.clone();
+                let acceptor = acceptor.clone();
                 unknown.spawn(async move {
-                    let sorted = sort(stream, from, &entrance);
+                    let sorted = sort(stream, from, &acceptor);
                     if tokio::time::timeout(FIRST_BYTES_TIMEOUT, sorted).await.is_err() {
                         tracing::debug!(%from, "Closing a connection: first read timed out");
                     }
@@ -162,12 +162,12 @@ async fn accept(listener: TcpListener, entrance: Entrance, stopping: watch::Rece
     }
 }
 
-async fn sort(socket: TcpStream, from: SocketAddr, entrance: &Entrance) {
-    let Entrance { tls, gate, grpc, kafka, .. } = entrance;
+async fn sort(socket: TcpStream, from: SocketAddr, acceptor: &Acceptor) {
+    let Acceptor { tls, gate, grpc, kafka, .. } = acceptor;
     let _ = socket.set_nodelay(true);
     let mut stream = match tls {
         None => Stream::from(socket),
-        Some(tls) => match accept_or_tell(socket, tls, from.ip()).await {
+        Some(tls) => match accept_or_log(socket, tls, from.ip()).await {
             Some(stream) => stream,
             None => return,
         },
@@ -178,27 +178,27 @@ async fn sort(socket: TcpStream, from: SocketAddr, entrance: &Entrance) {
             _ = grpc.send(Ok(Caller { stream, cut: Some(revoked) })).await;
         }
         Ok(Peer::Node { revoked, lifetime: Some(lifetime) }) => {
-            serve_expiring(stream, revoked, lifetime, entrance);
+            serve_expiring(stream, revoked, lifetime, acceptor);
         }
         Ok(Peer::Client) => kafka(stream, from),
-        Ok(Peer::Refused) => {}
+        Ok(Peer::Rejected) => {}
         Err(e) => tracing::debug!(%from, "Connection closed before the first request: {e}"),
     }
 }
 
 /// Gives the connection a server of its own, whose shutdown sends GOAWAY when the token expires. Cutting
 /// it at once would lose the replies to commands that were carried out.
-fn serve_expiring(stream: Stream, revoked: Cut, lifetime: Duration, entrance: &Entrance) {
+fn serve_expiring(stream: Stream, revoked: Cut, lifetime: Duration, acceptor: &Acceptor) {
     let (open, closed) = oneshot::channel::<()>();
     let cut: Cut = Box::pin(async move {
         _ = tokio::time::timeout(lifetime.saturating_add(EXPIRY_GRACE), revoked).await;
         drop(open);
     });
     let incoming = stream::iter([Ok(Caller { stream, cut: Some(cut) })]).chain(stream::pending());
-    let stopping = entrance.stopping.clone();
-    tokio::spawn(serve_grpc(entrance.routes.clone(), incoming.boxed(), async move {
+    let stopping = acceptor.stopping.clone();
+    tokio::spawn(serve_grpc(acceptor.routes.clone(), incoming.boxed(), async move {
         tokio::select! {
-            () = stop_asked(stopping) => {}
+            () = wait_for_stop(stopping) => {}
             _ = tokio::time::timeout(lifetime, closed) => {}
         }
     }));
@@ -211,7 +211,7 @@ type Cut = BoxFuture<'static, ()>;
 enum Peer {
     Node { revoked: Cut, lifetime: Option<Duration> },
     Client,
-    Refused,
+    Rejected,
 }
 
 async fn identify(
@@ -220,27 +220,27 @@ async fn identify(
     gate: Option<&Arc<dyn Gate>>,
 ) -> io::Result<Peer> {
     let peer = from.ip();
-    let turn_away = |why: &str| {
+    let reject_connection = |why: &str| {
         let why = audit::sanitize(why);
         tracing::warn!(%peer, "Failed authentication or authorization of a node on the controller \
                      listener: {why}");
-        Ok(Peer::Refused)
+        Ok(Peer::Rejected)
     };
     let mut attempt = Attempt::default();
     let (principal, lifetime) = match gate {
-        Some(gate) if gate.asks() && stream.begins_with(login::NODE).await? => {
+        Some(gate) if gate.is_required() && stream.begins_with(login::NODE).await? => {
             match login::accept(stream, &**gate, &mut attempt).await? {
                 Ok(identity) => (identity.principal.clone(), gate.session_lifetime(&identity)),
                 Err(why) => {
                     attempt.log_failure(gate.listener(), peer, &why);
-                    return turn_away(&why);
+                    return reject_connection(&why);
                 }
             }
         }
         _ if !stream.begins_with(HTTP2).await? => return Ok(Peer::Client),
-        Some(gate) if gate.asks() => {
+        Some(gate) if gate.is_required() => {
             attempt.log_failure(gate.listener(), peer, "gRPC without SASL");
-            return turn_away(
+            return reject_connection(
                 "it did not authenticate; set its sasl.mechanism.controller.protocol",
             );
         }
@@ -252,7 +252,7 @@ async fn identify(
         }
         Some(gate) if !gate.admits_host(peer).await => {
             audit::count_denial(ResourceKind::Cluster);
-            return turn_away(&format!(
+            return reject_connection(&format!(
                 "{principal} is not in super.users and lacks CLUSTER_ACTION on the cluster; if it \
                  is a node, run kafka-acls.sh --add --cluster --operation ClusterAction \
                  --allow-principal {principal} --allow-host {}",
@@ -382,9 +382,9 @@ mod tests {
         let mut frame = TcpStream::connect(serving.local_addr()).await.unwrap();
         frame.write_all(b"PR").await.unwrap();
         frame.write_all(b"Xrest").await.unwrap();
-        let mut got = frames.recv().await.unwrap();
+        let mut received = frames.recv().await.unwrap();
         let mut bytes = [0; 7];
-        got.read_exact(&mut bytes).await.unwrap();
+        received.read_exact(&mut bytes).await.unwrap();
         assert_eq!(&bytes, b"PRXrest", "nothing was taken");
 
         let mut http = TcpStream::connect(serving.local_addr()).await.unwrap();

@@ -1,6 +1,6 @@
 //! How nodes log in at a controller before they speak HTTP/2 there: the word `NODE`, the mechanism, and then
-//! the messages of SASL in turn. Clients of Kafka log in at the same port in their own frames. Uses
-//! `security`, `net`.
+//! the messages of SASL in alternation. Clients of Kafka log in at the same port in their own
+//! frames. Uses `security`, `net`.
 
 use std::{
     fmt, io,
@@ -19,7 +19,7 @@ use crate::{
     net::{Steps, Tickets, Tokens, begin},
     security::{
         audit::Attempt,
-        login::{Client, Exchange, Identity, Progress, Refusal},
+        login::{AuthFailure, Client, Exchange, Identity, Progress},
     },
 };
 
@@ -28,7 +28,7 @@ pub(super) const NODE: &[u8; 4] = b"NODE";
 /// Longest message in bytes.
 const MESSAGE_MAX: u32 = 64 * 1024;
 
-// What stands before an answer.
+// What precedes a response.
 const GOES_ON: u8 = 0;
 const IN: u8 = 1;
 const REFUSED: u8 = 2;
@@ -40,7 +40,7 @@ pub trait Gate: Send + Sync + fmt::Debug {
         "CONTROLLER"
     }
     /// Whether nodes have to log in.
-    fn asks(&self) -> bool;
+    fn is_required(&self) -> bool;
     /// Begins a login; `None`: the mechanism is not enabled.
     fn begin(&self, mechanism: &str) -> Option<Exchange>;
     /// Fetches what [`Gate::receive`] needs to check `message`.
@@ -51,7 +51,7 @@ pub trait Gate: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// It failed.
-    fn receive(&self, exchange: &mut Exchange, message: &[u8]) -> Result<Progress, Refusal>;
+    fn receive(&self, exchange: &mut Exchange, message: &[u8]) -> Result<Progress, AuthFailure>;
     /// Whether this is a node of the cluster.
     fn is_member(&self, principal: &Principal, from: SocketAddr) -> bool;
     /// Whether a caller that is not a member is admitted because of its host.
@@ -111,9 +111,9 @@ pub(super) async fn accept(
                 write(stream, &[IN], &last).await?;
                 return Ok(Ok(identity));
             }
-            Err(Refusal { told, why }) => {
+            Err(AuthFailure { client_message, why }) => {
                 // The failure is reported even if the peer has gone.
-                _ = write(stream, &[REFUSED], told.as_bytes()).await;
+                _ = write(stream, &[REFUSED], client_message.as_bytes()).await;
                 return Ok(Err(why));
             }
         }
@@ -170,14 +170,14 @@ async fn log_in(
     write(stream, NODE, login.mechanism.name().as_bytes()).await?;
     write(stream, &[], &first).await?;
     loop {
-        let answer = stream.read_u8().await?;
+        let reply = stream.read_u8().await?;
         let message = read(stream).await?;
-        if answer == REFUSED {
+        if reply == REFUSED {
             return Err(refused(&String::from_utf8_lossy(&message)));
         }
         match client.receive(&message).map_err(|why| refused(&why))? {
             Some(next) => write(stream, &[], &next).await?,
-            None if answer == IN => return Ok(()),
+            None if reply == IN => return Ok(()),
             None => return Err(refused("the SASL exchange ended early")),
         }
     }
@@ -201,7 +201,7 @@ mod tests {
     struct OfPlain(ListenerSasl);
 
     impl Gate for OfPlain {
-        fn asks(&self) -> bool {
+        fn is_required(&self) -> bool {
             true
         }
 
@@ -209,10 +209,14 @@ mod tests {
             (mechanism == "PLAIN").then(|| Exchange::new(Mechanism::Plain))
         }
 
-        fn receive(&self, exchange: &mut Exchange, message: &[u8]) -> Result<Progress, Refusal> {
+        fn receive(
+            &self,
+            exchange: &mut Exchange,
+            message: &[u8],
+        ) -> Result<Progress, AuthFailure> {
             let (image, issuer) = (Image::default(), KeySet::default());
             let known = Known {
-                terms: &self.0,
+                opts: &self.0,
                 image: &image,
                 token_key: None,
                 issuer: &issuer,

@@ -36,11 +36,11 @@ use crate::{
     quorum::{
         entry,
         lineage::Lineage,
+        maintenance::election_backoff::ElectionBackoff,
         settings::{QuorumTimeouts, Voter},
         statistics::STATISTICS,
         storage::checkpoint::CheckpointFile,
         types::{self, BadMessage, LogId, Peer, RaftCheckpoint, TypeConfig, Vote},
-        upkeep::truce::Truce,
     },
 };
 
@@ -63,18 +63,18 @@ pub(crate) const HISTORY: &str = "vltava-history";
 pub(crate) const RELEASE: &str = "vltava-release";
 pub(crate) const TO_NODE_ID: &str = "vltava-to-node-id";
 pub(crate) const TO_DIRECTORY_ID: &str = "vltava-to-directory-id";
-/// What the message of a refusal begins with if the cluster ids differ.
+/// What the message of a rejection begins with if the cluster ids differ.
 pub(crate) const INCONSISTENT_CLUSTER_ID: &str = "INCONSISTENT_CLUSTER_ID";
-/// What the message of a refusal begins with if a node id has another directory than the caller or
-/// the called one says.
+/// What the message of a rejection begins with if a node id has another directory than the caller
+/// or the called one says.
 pub(crate) const INCONSISTENT_DIRECTORY_ID: &str = "INCONSISTENT_DIRECTORY_ID";
-/// What the message of a refusal begins with if the nodes have different metadata histories.
+/// What the message of a rejection begins with if the nodes have different metadata histories.
 pub(crate) const INCONSISTENT_HISTORY: &str = "INCONSISTENT_HISTORY";
 /// What it begins with if an observer has read entries that the quorum has lost.
 pub(crate) const DIVERGED: &str = "DIVERGED_METADATA";
-/// What the message of a refusal begins with if another node was called than is there.
+/// What the message of a rejection begins with if another node was called than is there.
 pub(crate) const OTHER_NODE: &str = "OTHER_NODE";
-/// What the message of a refusal begins with if the called node does not lead.
+/// What the message of a rejection begins with if the called node does not lead.
 pub(crate) const NOT_LEADER: &str = "NOT_LEADER";
 
 /// Who calls, put into the gRPC metadata of each request, and by which way.
@@ -210,7 +210,7 @@ impl Interceptor for Caller {
 pub(crate) struct Network {
     /// Notified when a checkpoint turns out to be corrupt.
     pub(crate) suspect: Arc<tokio::sync::Notify>,
-    pub(crate) truce: Arc<Truce>,
+    pub(crate) election_backoff: Arc<ElectionBackoff>,
     pub(crate) caller: Caller,
     pub(crate) timeouts: QuorumTimeouts,
     pub(crate) peers: Arc<Peers>,
@@ -223,7 +223,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         self.peers.learn(target, node);
         PeerLink {
             suspect: Arc::clone(&self.suspect),
-            truce: Arc::clone(&self.truce),
+            election_backoff: Arc::clone(&self.election_backoff),
             caller: self.caller.clone(),
             timeouts: self.timeouts,
             target,
@@ -236,7 +236,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 #[derive(Debug)]
 pub(crate) struct PeerLink {
     suspect: Arc<tokio::sync::Notify>,
-    truce: Arc<Truce>,
+    election_backoff: Arc<ElectionBackoff>,
     caller: Caller,
     timeouts: QuorumTimeouts,
     target: NodeId,
@@ -278,24 +278,28 @@ impl PeerLink {
         number: u64,
         action: RPCTypes,
         timeout: Duration,
-        answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
+        response: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> RpcResult<T> {
         STATISTICS.requests.add(1);
         let outcome = tokio::select! {
             biased;
-            outcome = tokio::time::timeout(timeout, answer) => outcome,
+            outcome = tokio::time::timeout(timeout, response) => outcome,
             () = self.until_replaced(number) => return Err(unreachable("the peer has moved")),
             () = self.peers.closed() => return Err(unreachable("this member has stopped")),
         };
         match outcome {
             Ok(Ok(reply)) => {
                 STATISTICS.responses.add(1);
-                self.peers.heard(self.target, number, None);
+                self.peers.record_contact(self.target, number, None);
                 Ok(reply.into_inner())
             }
             Ok(Err(status)) => Err(self.refused(number, &status)),
             Err(_) => {
-                self.peers.heard(self.target, number, Some("no response in time".to_owned()));
+                self.peers.record_contact(
+                    self.target,
+                    number,
+                    Some("no response in time".to_owned()),
+                );
                 Err(RPCError::Timeout(Timeout {
                     action,
                     id: self.caller.node_id,
@@ -314,10 +318,10 @@ impl PeerLink {
     }
 
     fn refused(&self, number: u64, status: &Status) -> RPCError<TypeConfig> {
-        let refusals =
+        let rejections =
             [INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID, INCONSISTENT_HISTORY, OTHER_NODE];
         let news = self.peers.failed(self.target, number, status);
-        if news && refusals.contains(&refusal_code(status)) {
+        if news && rejections.contains(&rejection_code(status)) {
             tracing::error!(peer = self.target.0, "{}", status.message());
         }
         match status.code() {
@@ -328,10 +332,10 @@ impl PeerLink {
         }
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         rpc: VoteRequest<TypeConfig>,
-        only_ask: bool,
+        is_pre_vote: bool,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let mut line = self.client()?;
         let request = line.sign(pb::VoteRequest {
@@ -340,7 +344,7 @@ impl PeerLink {
             leadership_transfer: rpc.leadership_transfer_from.is_some(),
         });
         let number = line.number;
-        let reply = if only_ask {
+        let reply = if is_pre_vote {
             self.call(
                 number,
                 RPCTypes::PreVote,
@@ -379,14 +383,14 @@ impl PeerLink {
 }
 
 /// A status in few words.
-pub(crate) fn said(status: &Status) -> String {
+pub(crate) fn status_text(status: &Status) -> String {
     let cause = std::error::Error::source(status).map(root).unwrap_or_default();
     if cause.is_empty() { status.message().to_owned() } else { cause }
 }
 
-/// The code of a refusal, such as [`NOT_LEADER`]. Nodes of all versions send it as the first word of
-/// the status message; the rest is for people.
-pub(crate) fn refusal_code(status: &Status) -> &str {
+/// The code of a rejection, such as [`NOT_LEADER`]. Nodes of all versions send it as the first word
+/// of the status message; the rest is for people.
+pub(crate) fn rejection_code(status: &Status) -> &str {
     status.message().split([':', ' ']).next().unwrap_or_default()
 }
 
@@ -457,8 +461,8 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
 
         let sent = tokio::time::Instant::now();
         let number = line.number;
-        let answer = line.client.append(request);
-        let reply = self.call(number, RPCTypes::AppendEntries, DISK_TIMEOUT, answer).await?;
+        let response = line.client.append(request);
+        let reply = self.call(number, RPCTypes::AppendEntries, DISK_TIMEOUT, response).await?;
         self.peers.distances.record(self.target, sent.elapsed());
         append_reply(reply, &rpc).map_err(senseless)
     }
@@ -468,7 +472,7 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.truce.while_voter_saves(self.ask_vote(rpc, false)).await
+        self.election_backoff.while_voter_saves(self.request_vote(rpc, false)).await
     }
 
     async fn pre_vote(
@@ -477,12 +481,12 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
         _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         // Again afterwards, since a grant starts an election.
-        let check = || match self.truce.holds() {
+        let check = || match self.election_backoff.is_active() {
             true => Err(unreachable("this member waits for its disk, or for a distant leader")),
             false => Ok(()),
         };
         check()?;
-        let response = self.ask_vote(rpc, true).await?;
+        let response = self.request_vote(rpc, true).await?;
         check().map(|()| response)
     }
 
@@ -513,8 +517,8 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
         });
         let ttl = option.hard_ttl().max(self.timeouts.request);
         let number = line.number;
-        let answer = line.client.transfer_leader(request);
-        let reply = self.call(number, RPCTypes::TransferLeader, ttl, answer).await?;
+        let response = line.client.transfer_leader(request);
+        let reply = self.call(number, RPCTypes::TransferLeader, ttl, response).await?;
         if reply.refused.is_empty() {
             return Ok(Ok(()));
         }
@@ -544,18 +548,20 @@ fn append_reply(
     reply: pb::AppendReply,
     request: &AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendResult<TypeConfig>, BadMessage> {
-    use pb::append_reply::Result as Answer;
+    use pb::append_reply::Result as VoterReport;
     Ok(match reply.result.ok_or(BadMessage("append result"))? {
-        Answer::Success(_) => Ok(last_sent(request)),
-        Answer::Partial(partial) => {
+        VoterReport::Success(_) => Ok(last_sent(request)),
+        VoterReport::Partial(partial) => {
             let last = types::log_id_from_pb(partial.last)?;
             let was_sent = (request.prev_log_id..=last_sent(request)).contains(&last);
             Ok(was_sent.then_some(last).ok_or(BadMessage("last appended entry"))?)
         }
-        Answer::Conflict(_) => {
+        VoterReport::Conflict(_) => {
             let log_id = request.prev_log_id.ok_or(BadMessage("conflicting entry"))?;
             Err(AppendError::Conflict { log_id, hint: None })
         }
-        Answer::HigherVote(vote) => Err(AppendError::HigherVote(types::vote_from_pb(Some(vote))?)),
+        VoterReport::HigherVote(vote) => {
+            Err(AppendError::HigherVote(types::vote_from_pb(Some(vote))?))
+        }
     })
 }

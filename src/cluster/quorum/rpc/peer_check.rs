@@ -23,10 +23,10 @@ use crate::{
     quorum::{lineage::Lineage, settings::Voter, types::Voters},
 };
 
-/// A refusal is logged again after so long.
-const SAID_FOR: Duration = Duration::from_secs(600);
-/// Refusals that are remembered as logged.
-const SAID_MAX: usize = 256;
+/// A rejection is logged again after so long.
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
+/// Rejections that are remembered as logged.
+const LOGGED_MAX: usize = 256;
 /// A node that was silent for so long may come back with another directory where voters are
 /// configured and their directories are not recorded.
 const FACE_FADES: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ pub(crate) struct Visitor {
 
 /// Checks callers. Clones share what is remembered.
 #[derive(Debug, Clone)]
-pub struct PeerCheck {
+pub(crate) struct PeerCheck {
     cluster_id: Arc<str>,
     node_id: NodeId,
     directory_id: Uuid,
@@ -59,7 +59,7 @@ struct Seen {
     /// The directory that a controller's node id came with, and when it last did.
     faces: BTreeMap<NodeId, (Uuid, Instant)>,
     /// What was logged, and when.
-    said: BTreeMap<String, Instant>,
+    logged: BTreeMap<String, Instant>,
 }
 
 fn missed_recovery(controller: NodeId) -> String {
@@ -87,15 +87,15 @@ impl PeerCheck {
     /// Lets in callers of this cluster. A call without a cluster id is let in, as Kafka does.
     ///
     /// # Errors
-    /// The status to answer with.
-    pub fn check_cluster(&self, meta: &MetadataMap) -> Result<(), Status> {
+    /// The status to respond with.
+    pub(crate) fn check_cluster(&self, meta: &MetadataMap) -> Result<(), Status> {
         self.admit(meta).map(|_| ())
     }
 
     /// The caller, if it is of this cluster.
     ///
     /// # Errors
-    /// The status to answer with.
+    /// The status to respond with.
     pub(crate) fn admit(&self, meta: &MetadataMap) -> Result<Visitor, Status> {
         let text = |name| meta.get(name).and_then(|v| v.to_str().ok());
         let node_id = text(NODE_ID).and_then(|s| s.parse().ok()).map_or(NodeId(-1), NodeId);
@@ -155,7 +155,7 @@ impl PeerCheck {
     /// was replaced neither votes nor is voted for, and of two nodes with one id one is heard.
     ///
     /// # Errors
-    /// The status to answer with.
+    /// The status to respond with.
     pub(crate) fn admit_controller(
         &self,
         meta: &MetadataMap,
@@ -201,7 +201,7 @@ impl PeerCheck {
     /// upgrade with all nodes stopped, but then the candidate names its release.
     ///
     /// # Errors
-    /// The status to answer with.
+    /// The status to respond with.
     pub(crate) fn check_candidate(
         &self,
         candidate: NodeId,
@@ -267,10 +267,10 @@ impl PeerCheck {
     fn refuse(&self, why: String) -> Status {
         let now = Instant::now();
         let mut seen = self.seen();
-        seen.said.retain(|_, at| now.duration_since(*at) < SAID_FOR);
-        if !seen.said.contains_key(&why) && seen.said.len() < SAID_MAX {
+        seen.logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
+        if !seen.logged.contains_key(&why) && seen.logged.len() < LOGGED_MAX {
             tracing::error!("{why}");
-            seen.said.insert(why.clone(), now);
+            seen.logged.insert(why.clone(), now);
         }
         Status::failed_precondition(why)
     }

@@ -1,4 +1,4 @@
-//! Where the other controllers listen, one gRPC channel to each, and whether they answer: shared
+//! Where the other controllers listen, one gRPC channel to each, and whether they respond: shared
 //! by all links to peers, so that a changed address is used at once. Uses `base`.
 
 use std::{
@@ -11,8 +11,8 @@ use tonic::{Status, transport::Channel};
 
 use super::{
     distance::Distances,
-    network::{Caller, OTHER_NODE, refusal_code, said},
-    stranger::{self, Suspects},
+    foreign_peer::{self, Suspects},
+    network::{Caller, OTHER_NODE, rejection_code, status_text},
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -29,13 +29,13 @@ struct Known {
     channel: Option<Channel>,
     /// Counts the addresses that it was called at.
     line: u64,
-    /// Why it did not answer the last time; `None` if it did, or was not asked.
+    /// Why it did not respond the last time; `None` if it did, or was not called.
     silent: Option<String>,
 }
 
 /// Where a configured voter says that it listens, which is not where the configuration has it.
 #[derive(Debug)]
-struct Told {
+struct AdvertisedAddress {
     at: (String, u16),
     /// It is called there, not at the configured address.
     is_used: bool,
@@ -49,9 +49,9 @@ pub(crate) struct Peers {
     /// Where the configuration says the voters are; it is newer than what the log says.
     configured: Vec<Voter>,
     /// Where voters themselves say that they are: newer still.
-    told: Mutex<BTreeMap<NodeId, Told>>,
+    advertised: Mutex<BTreeMap<NodeId, AdvertisedAddress>>,
     known: Mutex<BTreeMap<NodeId, Known>>,
-    /// Those that answer, but not as controllers do.
+    /// Those that respond, but not as controllers do.
     pub(crate) suspects: Arc<Suspects>,
     pub(crate) distances: Distances,
     is_closed: watch::Sender<bool>,
@@ -64,10 +64,19 @@ impl Peers {
         configured: Vec<Voter>,
     ) -> Arc<Self> {
         let suspects = Suspects::new(caller.clone(), !configured.is_empty());
-        let (told, known) = (Mutex::default(), Mutex::default());
+        let (advertised, known) = (Mutex::default(), Mutex::default());
         let is_closed = watch::Sender::new(false);
         let distances = Distances::default();
-        Arc::new(Self { caller, timeouts, configured, told, known, suspects, distances, is_closed })
+        Arc::new(Self {
+            caller,
+            timeouts,
+            configured,
+            advertised,
+            known,
+            suspects,
+            distances,
+            is_closed,
+        })
     }
 
     /// Ends the calls in flight. Raft would finish them after its shutdown, and keep the log open.
@@ -88,8 +97,8 @@ impl Peers {
     /// own word, or by the configuration.
     pub(crate) fn voter(&self, id: NodeId, node: &Peer) -> Voter {
         let configured = self.configured.iter().find(|v| v.id == id);
-        let (host, port) = match (self.told(id), configured) {
-            (Some(told), _) if node.directory_id == Uuid::ZERO => told,
+        let (host, port) = match (self.advertised(id), configured) {
+            (Some(advertised), _) if node.directory_id == Uuid::ZERO => advertised,
             (None, Some(v)) if node.directory_id == Uuid::ZERO => (v.host.clone(), v.port),
             _ => (node.host.clone(), node.port),
         };
@@ -97,17 +106,17 @@ impl Peers {
     }
 
     /// Where `id` says that it listens, if it is called there.
-    pub(crate) fn told(&self, id: NodeId) -> Option<(String, u16)> {
-        self.all_told().get(&id).filter(|t| t.is_used).map(|t| t.at.clone())
+    pub(crate) fn advertised(&self, id: NodeId) -> Option<(String, u16)> {
+        self.lock_advertised().get(&id).filter(|t| t.is_used).map(|t| t.at.clone())
     }
 
-    fn all_told(&self) -> MutexGuard<'_, BTreeMap<NodeId, Told>> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_advertised(&self) -> MutexGuard<'_, BTreeMap<NodeId, AdvertisedAddress>> {
+        self.advertised.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A configured voter says where it listens. So controllers can move one after the other, and
     /// each one's `controller.quorum.voters` is edited when it is restarted in any case. The word is
-    /// taken where it does not answer at the configured address: it may be `localhost`.
+    /// taken where it does not respond at the configured address: it may be `localhost`.
     pub(crate) fn hear(&self, from: &Voter) {
         let configured = self.configured.iter().find(|v| v.id == from.id);
         let is_silent = self.known().get(&from.id).is_none_or(|k| k.silent.is_some());
@@ -117,20 +126,20 @@ impl Peers {
         };
         let at = (from.host.clone(), from.port);
         {
-            let mut told = self.all_told();
+            let mut advertised = self.lock_advertised();
             if (&configured.host, configured.port) == (&at.0, at.1) {
-                told.remove(&from.id);
+                advertised.remove(&from.id);
             } else {
-                let known = told.get(&from.id).is_some_and(|t| t.at == at && t.is_used);
-                told.insert(from.id, Told { at, is_used: known || is_silent });
+                let known = advertised.get(&from.id).is_some_and(|t| t.at == at && t.is_used);
+                advertised.insert(from.id, AdvertisedAddress { at, is_used: known || is_silent });
             }
         }
         self.look_up(from.id);
     }
 
-    /// `id` does not answer: it is called at its other address next, if it has two.
+    /// `id` does not respond: it is called at its other address next, if it has two.
     fn try_other(&self, id: NodeId, line: u64) {
-        if !self.all_told().contains_key(&id) {
+        if !self.lock_advertised().contains_key(&id) {
             return;
         }
         // Of several calls that fail there, only the first leaves the address.
@@ -138,7 +147,7 @@ impl Peers {
             Some(peer) if peer.line == line => peer.line += 1,
             _ => return,
         }
-        if let Some(one) = self.all_told().get_mut(&id) {
+        if let Some(one) = self.lock_advertised().get_mut(&id) {
             one.is_used = !one.is_used;
         }
         self.look_up(id);
@@ -171,8 +180,8 @@ impl Peers {
         known.insert(id, Known { voter, channel, line, silent });
     }
 
-    /// The channel to `id`, the directory that it is expected to have, and what tells this channel from
-    /// those to its other addresses; `None` if its address is none.
+    /// The channel to `id`, the directory that it is expected to have, and what distinguishes this
+    /// channel from those to its other addresses; `None` if its address is none.
     pub(crate) fn channel(&self, id: NodeId) -> Option<(Channel, Uuid, u64)> {
         let known = self.known();
         let peer = known.get(&id)?;
@@ -195,20 +204,20 @@ impl Peers {
         if !self.is_in_use(id, line) {
             return false;
         }
-        let suspect = stranger::is_suspect(status);
+        let suspect = foreign_peer::is_suspect(status);
         if suspect && let Some(voter) = self.address(id) {
             self.suspects.look(voter.authority(), status);
         }
-        let news = self.note(id, Some(said(status)), suspect);
+        let news = self.note(id, Some(status_text(status)), suspect);
         let is_there = std::error::Error::source(status).is_none();
-        if !is_there || refusal_code(status) == OTHER_NODE {
+        if !is_there || rejection_code(status) == OTHER_NODE {
             self.try_other(id, line);
         }
         news
     }
 
-    /// `id` answered, or not, and why.
-    pub(crate) fn heard(&self, id: NodeId, line: u64, silent: Option<String>) {
+    /// `id` responded, or not, and why.
+    pub(crate) fn record_contact(&self, id: NodeId, line: u64, silent: Option<String>) {
         if !self.is_in_use(id, line) {
             return;
         }
@@ -219,12 +228,12 @@ impl Peers {
         }
     }
 
-    fn note(&self, id: NodeId, silent: Option<String>, is_told: bool) -> bool {
+    fn note(&self, id: NodeId, silent: Option<String>, is_reported: bool) -> bool {
         let mut known = self.known();
         let Some(peer) = known.get_mut(&id) else { return false };
         let at = peer.voter.authority();
         match (&peer.silent, &silent) {
-            (None, Some(_)) if is_told => {}
+            (None, Some(_)) if is_reported => {}
             (None, Some(why)) => {
                 tracing::warn!(controller = id.0, at, "Controller does not respond: {why}")
             }
@@ -236,7 +245,7 @@ impl Peers {
         news
     }
 
-    /// Those of `ids` that did not answer when they were last asked, and why.
+    /// Those of `ids` that did not respond when they were last called, and why.
     pub(crate) fn silent(&self, ids: &[NodeId]) -> Vec<String> {
         let known = self.known();
         let silent = ids.iter().filter_map(|id| {
@@ -271,17 +280,17 @@ mod tests {
         assert_eq!(authority(2), "new:2", "it answers there");
         let line = || peers.channel(NodeId(2)).unwrap().2;
         let first = line();
-        peers.heard(NodeId(2), first, Some("refused".into()));
+        peers.record_contact(NodeId(2), first, Some("refused".into()));
         assert_eq!((authority(2), authority(3)), ("localhost:4".into(), "old:1".into()));
-        peers.heard(NodeId(2), first, Some("no answer in time".into()));
+        peers.record_contact(NodeId(2), first, Some("no answer in time".into()));
         assert_eq!(authority(2), "localhost:4", "that was at the address before");
-        peers.heard(NodeId(2), line(), Some("refused".into()));
+        peers.record_contact(NodeId(2), line(), Some("refused".into()));
         assert_eq!(authority(2), "new:2", "each in turn");
         peers.hear(&at("newer", 4));
-        assert_eq!(peers.told(NodeId(2)), Some(("newer".into(), 4)));
+        assert_eq!(peers.advertised(NodeId(2)), Some(("newer".into(), 4)));
         let recorded = Peer { directory_id: Uuid::ONE, ..node.clone() };
         assert_eq!(peers.voter(NodeId(2), &recorded).authority(), "old:1");
         peers.hear(&at("new", 2));
-        assert_eq!((authority(2), peers.told(NodeId(2))), ("new:2".into(), None));
+        assert_eq!((authority(2), peers.advertised(NodeId(2))), ("new:2".into(), None));
     }
 }

@@ -1,5 +1,5 @@
-//! Whether a controller would accept this node now. An open connection does not tell: it outlives the
-//! credentials that it was made with.
+//! Whether a controller would accept this node now. An open connection does not show that: it
+//! outlives the credentials that it was made with.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! The answering side of Raft's messages: checks the caller, translates, asks the member. Uses
+//! The server side of Raft's messages: checks the caller, translates, calls the member. Uses
 //! `base`, `pb`.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
@@ -25,6 +25,7 @@ use crate::{
         entry,
         integrity::commit_point::CommitPoint,
         machine::Raft,
+        maintenance::failure_detector::{Granted, LeaderContact},
         observe::source::Publisher,
         settings::{Voter, VoterChangeError},
         statistics::STATISTICS,
@@ -33,12 +34,11 @@ use crate::{
             log_store::LogStore,
         },
         types::{self, BadMessage, CheckpointMeta, LogId, RaftCheckpoint, TypeConfig, Vote},
-        upkeep::attend::{Granted, LeaderHeard},
-        voters::{VoterChanges, recall, standing::Standings},
+        voters::{VoterChanges, recall, status::SharedStatus},
     },
 };
 
-/// A controller that enrols as a voter is waited for so long: it is asked to catch up first.
+/// A controller that enrols as a voter is waited for so long: it has to catch up first.
 const ENROL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl From<BadMessage> for Status {
@@ -47,20 +47,20 @@ impl From<BadMessage> for Status {
     }
 }
 
-/// The member cannot answer: it has stopped.
+/// The member cannot respond: it has stopped.
 fn stopped(e: impl std::fmt::Display) -> Status {
     Status::unavailable(e.to_string())
 }
 
-/// Raft's messages, answered by this member.
+/// Raft's messages, handled by this member.
 pub(crate) struct RaftService {
     pub(crate) raft: Raft,
     pub(crate) peer_check: PeerCheck,
     pub(crate) checkpoints: Arc<CheckpointDir>,
     pub(crate) changes: Arc<VoterChanges>,
     pub(crate) granted: Arc<Granted>,
-    pub(crate) heard: Arc<LeaderHeard>,
-    pub(crate) standings: Arc<Standings>,
+    pub(crate) contact: Arc<LeaderContact>,
+    pub(crate) voter_status: Arc<SharedStatus>,
     pub(crate) log: LogStore,
     pub(crate) commit_point: Arc<CommitPoint>,
     pub(crate) publisher: Arc<Publisher>,
@@ -82,21 +82,21 @@ impl RaftService {
     }
 
     /// The response to a candidate that may not have this member's vote, whatever Raft says.
-    fn refusal(&self) -> Response<pb::VoteReply> {
+    fn rejection(&self) -> Response<pb::VoteReply> {
         vote_reply(&VoteResponse::new(self.own_vote(), None, false))
     }
 
     /// Takes the log from who leads in `epoch` only if this member's promises allow it.
     fn admit_leader(&self, epoch: LeaderEpoch) -> Result<(), Status> {
         let why = "this controller has just started, or lacks state that it had acknowledged";
-        self.standings.follows(epoch).then_some(()).ok_or_else(|| Status::unavailable(why))
+        self.voter_status.follows(epoch).then_some(()).ok_or_else(|| Status::unavailable(why))
     }
 
-    fn voted(&self, answer: &VoteResponse<TypeConfig>) -> Response<pb::VoteReply> {
-        if answer.vote_granted {
+    fn voted(&self, reply: &VoteResponse<TypeConfig>) -> Response<pb::VoteReply> {
+        if reply.vote_granted {
             self.granted.note();
         }
-        vote_reply(answer)
+        vote_reply(reply)
     }
 
     fn leads(raft: &Raft, epoch: LeaderEpoch) -> bool {
@@ -106,7 +106,7 @@ impl RaftService {
     }
 }
 
-/// The wire says only that a leader has asked for the election. That is the leader of the epoch
+/// The wire says only that a leader has requested the election. That is the leader of the epoch
 /// before, since an epoch has at most one; `own` is its vote if this member follows it.
 fn vote_request(r: pb::VoteRequest, own: Vote) -> Result<VoteRequest<TypeConfig>, BadMessage> {
     let vote = types::vote_from_pb(r.vote)?;
@@ -138,12 +138,14 @@ fn append_request(r: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfi
 
 /// `sent`: the last entry of the request.
 fn append_reply(r: AppendResult<TypeConfig>, sent: Option<LogId>) -> Response<pb::AppendReply> {
-    use pb::append_reply::Result as Answer;
+    use pb::append_reply::Result as VoterReport;
     let result = match r {
-        Ok(last) if last == sent => Answer::Success(pb::Done {}),
-        Ok(last) => Answer::Partial(pb::Partial { last: last.as_ref().map(types::log_id_to_pb) }),
-        Err(AppendError::Conflict { .. }) => Answer::Conflict(pb::Done {}),
-        Err(AppendError::HigherVote(v)) => Answer::HigherVote(types::vote_to_pb(&v)),
+        Ok(last) if last == sent => VoterReport::Success(pb::Done {}),
+        Ok(last) => {
+            VoterReport::Partial(pb::Partial { last: last.as_ref().map(types::log_id_to_pb) })
+        }
+        Err(AppendError::Conflict { .. }) => VoterReport::Conflict(pb::Done {}),
+        Err(AppendError::HigherVote(v)) => VoterReport::HigherVote(types::vote_to_pb(&v)),
     };
     Response::new(pb::AppendReply { result: Some(result) })
 }
@@ -156,11 +158,11 @@ impl raft_server::Raft for RaftService {
     ) -> Result<Response<pb::VoteReply>, Status> {
         self.admit_candidate(request.metadata())?;
         let request = vote_request(request.into_inner(), self.own_vote())?;
-        if !self.standings.votes_for(request.last_log_id) {
-            return Ok(self.refusal());
+        if !self.voter_status.votes_for(request.last_log_id) {
+            return Ok(self.rejection());
         }
-        let answer = self.raft.vote(request).await;
-        Ok(self.voted(&answer.map_err(stopped)?))
+        let reply = self.raft.vote(request).await;
+        Ok(self.voted(&reply.map_err(stopped)?))
     }
 
     async fn pre_vote(
@@ -170,18 +172,18 @@ impl raft_server::Raft for RaftService {
         self.admit_candidate(request.metadata())?;
         let request = vote_request(request.into_inner(), self.own_vote())?;
         let has = request.last_log_id;
-        if !self.standings.votes_for(has) || self.log.truce.holds() {
-            return Ok(self.refusal());
+        if !self.voter_status.votes_for(has) || self.log.election_backoff.is_active() {
+            return Ok(self.rejection());
         }
-        let answer = self.raft.pre_vote(request).await.map_err(stopped)?;
+        let reply = self.raft.pre_vote(request).await.map_err(stopped)?;
         // The request may have been queued behind a vote.
-        if self.log.truce.holds() {
-            return Ok(self.refusal());
+        if self.log.election_backoff.is_active() {
+            return Ok(self.rejection());
         }
-        if !answer.vote_granted && answer.last_log_id > has {
+        if !reply.vote_granted && reply.last_log_id > has {
             self.granted.overtook();
         }
-        Ok(self.voted(&answer))
+        Ok(self.voted(&reply))
     }
 
     async fn append(
@@ -189,26 +191,26 @@ impl raft_server::Raft for RaftService {
         request: Request<pb::AppendRequest>,
     ) -> Result<Response<pb::AppendReply>, Status> {
         self.admit(request.metadata())?;
-        let _appending = self.heard.appending();
+        let _appending = self.contact.appending();
         let slack = super::distance::read_slack(request.metadata());
         let request = append_request(request.into_inner())?;
         let leader = request.vote.leader_id.voted_for;
         let (epoch, commit) = (request.vote.leader_id.term, request.leader_commit);
         self.admit_leader(epoch)?;
-        let is_complete = self.standings.stands();
+        let is_complete = self.voter_status.stands();
         let entries = request.entries.len() as u64;
         let sent = last_sent(&request);
-        let _waiting = self.log.truce.begin();
-        let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-        if answer.is_ok() {
+        let _waiting = self.log.election_backoff.begin();
+        let reply = self.raft.append_entries(request).await.map_err(stopped)?;
+        if reply.is_ok() {
             STATISTICS.fetched.add(entries);
         }
-        if !matches!(answer, Err(AppendError::HigherVote(_))) {
-            self.heard.note(leader);
-            self.log.truce.await_leader(slack);
+        if !matches!(reply, Err(AppendError::HigherVote(_))) {
+            self.contact.note(leader);
+            self.log.election_backoff.await_leader(slack);
             self.commit_point.note(epoch, commit, is_complete);
         }
-        Ok(append_reply(answer, sent))
+        Ok(append_reply(reply, sent))
     }
 
     async fn install_checkpoint(
@@ -239,8 +241,8 @@ impl raft_server::Raft for RaftService {
         let meta =
             CheckpointMeta { last_log_id: header.last_log_id, last_membership: header.voters };
         let checkpoint = RaftCheckpoint { meta, snapshot: file };
-        let answer = self.raft.install_full_snapshot(vote, checkpoint).await.map_err(stopped)?;
-        Ok(Response::new(pb::CheckpointReply { vote: Some(types::vote_to_pb(&answer.vote)) }))
+        let reply = self.raft.install_full_snapshot(vote, checkpoint).await.map_err(stopped)?;
+        Ok(Response::new(pb::CheckpointReply { vote: Some(types::vote_to_pb(&reply.vote)) }))
     }
 
     async fn transfer_leader(
@@ -250,7 +252,7 @@ impl raft_server::Raft for RaftService {
         self.admit(request.metadata())?;
         let r = request.into_inner();
         let me = self.raft.server_metrics().borrow_watched().id;
-        if r.to == me.0 && !self.standings.stands() {
+        if r.to == me.0 && !self.voter_status.stands() {
             let refused = "it has not yet recovered its full metadata log".to_owned();
             return Ok(Response::new(pb::TransferReply { refused }));
         }
@@ -259,17 +261,17 @@ impl raft_server::Raft for RaftService {
             NodeId(r.to),
             types::log_id_from_pb(r.last_log_id)?,
         );
-        let answer = self.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
-        let refused = answer.err().map_or_else(String::new, |e| e.to_string());
+        let reply = self.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
+        let refused = reply.err().map_or_else(String::new, |e| e.to_string());
         Ok(Response::new(pb::TransferReply { refused }))
     }
 
-    type AttendStream = Attendance;
+    type AttendStream = LivenessStream;
 
     async fn attend(
         &self,
         request: Request<pb::AttendRequest>,
-    ) -> Result<Response<Attendance>, Status> {
+    ) -> Result<Response<LivenessStream>, Status> {
         self.admit(request.metadata())?;
         let epoch = request.into_inner().epoch;
         let (raft, mut metrics) = (self.raft.clone(), self.raft.server_metrics());
@@ -295,7 +297,7 @@ impl raft_server::Raft for RaftService {
             return Err(BadMessage("node").into());
         }
         self.changes.peers.hear(&node);
-        recall::answer(&self.raft, &self.standings, &self.log, node.id).map(Response::new)
+        recall::handle_recall(&self.raft, &self.voter_status, &self.log, node.id).map(Response::new)
     }
 
     async fn enrol(
@@ -321,7 +323,7 @@ impl raft_server::Raft for RaftService {
 }
 
 /// What a follower holds open to its leader.
-type Attendance = Pin<Box<dyn Stream<Item = Result<pb::AttendReply, Status>> + Send>>;
+type LivenessStream = Pin<Box<dyn Stream<Item = Result<pb::AttendReply, Status>> + Send>>;
 
 impl RaftService {
     fn voter(&self, id: NodeId) -> Option<Voter> {

@@ -46,9 +46,9 @@ pub struct AtRest {
 /// # Errors
 /// `Storage`, or `Corrupt` if the log does not go on from the checkpoint.
 pub fn read_at_rest(fs: &Arc<dyn Fs>, metadata_dir: &Path) -> Result<AtRest, QuorumError> {
-    let folder = metadata_dir.join(METADATA_DIR_NAME);
-    let storage = |source| QuorumError::Storage { path: folder.clone(), source };
-    let survey = Survey::take(fs, &folder, Checkpoints::Newest).map_err(storage)?;
+    let partition_dir = metadata_dir.join(METADATA_DIR_NAME);
+    let storage = |source| QuorumError::Storage { path: partition_dir.clone(), source };
+    let survey = Survey::take(fs, &partition_dir, Checkpoints::Newest).map_err(storage)?;
     if survey.lost.is_some() {
         return Err(survey.loss_error());
     }
@@ -57,7 +57,7 @@ pub fn read_at_rest(fs: &Arc<dyn Fs>, metadata_dir: &Path) -> Result<AtRest, Quo
             "it lacks entries that it previously had: start this controller with the others first";
         return Err(QuorumError::Corrupt(what.to_owned()));
     }
-    replay(fs, &folder, survey)
+    replay(fs, &partition_dir, survey)
 }
 
 /// What is left of a node's metadata.
@@ -77,12 +77,12 @@ pub struct Salvage {
 /// # Errors
 /// `Storage`.
 pub fn salvage(fs: &Arc<dyn Fs>, metadata_dir: &Path) -> Result<Salvage, QuorumError> {
-    let folder = metadata_dir.join(METADATA_DIR_NAME);
-    let storage = |source| QuorumError::Storage { path: folder.clone(), source };
-    let survey = Survey::take(fs, &folder, Checkpoints::Newest).map_err(storage)?;
+    let partition_dir = metadata_dir.join(METADATA_DIR_NAME);
+    let storage = |source| QuorumError::Storage { path: partition_dir.clone(), source };
+    let survey = Survey::take(fs, &partition_dir, Checkpoints::Newest).map_err(storage)?;
     let mut findings: Vec<_> = survey.findings.iter().map(ToString::to_string).collect();
-    let mut metadata = replay(fs, &folder, survey)?;
-    let place = StorePlace::new(Arc::clone(fs), &folder);
+    let mut metadata = replay(fs, &partition_dir, survey)?;
+    let place = StorePlace::new(Arc::clone(fs), &partition_dir);
     match place.verify() {
         Some(finding) => findings.push(finding.to_string()),
         None => {
@@ -93,12 +93,12 @@ pub fn salvage(fs: &Arc<dyn Fs>, metadata_dir: &Path) -> Result<Salvage, QuorumE
             }
         }
     }
-    let history = lineage::read(&**fs, &folder).map_err(storage)?;
+    let history = lineage::read(&**fs, &partition_dir).map_err(storage)?;
     Ok(Salvage { history: history.or_else(|| History::of(&metadata.image)), metadata, findings })
 }
 
-fn replay(fs: &Arc<dyn Fs>, folder: &Path, survey: Survey) -> Result<AtRest, QuorumError> {
-    let storage = |source| QuorumError::Storage { path: folder.to_owned(), source };
+fn replay(fs: &Arc<dyn Fs>, partition_dir: &Path, survey: Survey) -> Result<AtRest, QuorumError> {
+    let storage = |source| QuorumError::Storage { path: partition_dir.to_owned(), source };
     let (header, image) =
         survey.checkpoint.map_or_else(Default::default, |(_, header, image)| (header, image));
     let (mut loader, mut voters) = (Loader::new(Arc::new(image)), header.voters);
@@ -133,23 +133,24 @@ pub fn begin_with(
     begin: &AtRest,
     now_ms: i64,
 ) -> Result<(), QuorumError> {
-    let folder = metadata_dir.join(METADATA_DIR_NAME);
-    let storage = |source| QuorumError::Storage { path: folder.clone(), source };
+    let partition_dir = metadata_dir.join(METADATA_DIR_NAME);
+    let storage = |source| QuorumError::Storage { path: partition_dir.clone(), source };
     let position = begin.image.position;
     let last_log_id = types::log_id_at(position);
     let nodes: BTreeMap<_, _> = begin.voters.iter().map(|v| (v.id, types::peer(v))).collect();
     let voters = Voters::new(vec![nodes.keys().copied().collect()], nodes)
         .map_err(|e| QuorumError::Settings(e.to_string()))?;
     let header = Header { last_log_id, voters: StoredVoters::new(last_log_id, voters) };
-    fs.create_dir_all(&folder).map_err(storage)?;
-    let written = CheckpointDir::new(Arc::clone(fs), &folder).write(&header, &begin.image, now_ms);
+    fs.create_dir_all(&partition_dir).map_err(storage)?;
+    let written =
+        CheckpointDir::new(Arc::clone(fs), &partition_dir).write(&header, &begin.image, now_ms);
     written.map_err(|e| storage(e.into()))?;
     let state = QuorumState {
         vote: Some(Vote::new(begin.epoch, node)),
         purged: Some(position),
         ..QuorumState::default()
     };
-    let path = folder.join(vote_file::FILE_NAME);
+    let path = partition_dir.join(vote_file::FILE_NAME);
     fs.write_atomic(&path, state.encode().as_bytes()).map_err(storage)
 }
 

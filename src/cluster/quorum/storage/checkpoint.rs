@@ -450,7 +450,7 @@ impl Writer {
 /// never gets a checkpoint's name.
 #[derive(Debug)]
 pub(crate) struct Incoming {
-    home: Arc<CheckpointDir>,
+    checkpoints: Arc<CheckpointDir>,
     at: Position,
     file: Arc<dyn File>,
     pos: u64,
@@ -460,10 +460,23 @@ pub(crate) struct Incoming {
 
 impl Incoming {
     /// Begins to receive the checkpoint of `total` bytes at `at`.
-    pub(crate) fn start(home: &Arc<CheckpointDir>, at: Position, total: u64) -> io::Result<Self> {
-        home.fs.create_dir_all(&home.dir)?;
-        let file = home.fs.open(&home.dir.join(name(at, PART_SUFFIX)), OpenMode::Truncate)?;
-        Ok(Self { home: Arc::clone(home), at, file, pos: 0, total, parser: Parser::default() })
+    pub(crate) fn start(
+        checkpoints: &Arc<CheckpointDir>,
+        at: Position,
+        total: u64,
+    ) -> io::Result<Self> {
+        checkpoints.fs.create_dir_all(&checkpoints.dir)?;
+        let file = checkpoints
+            .fs
+            .open(&checkpoints.dir.join(name(at, PART_SUFFIX)), OpenMode::Truncate)?;
+        Ok(Self {
+            checkpoints: Arc::clone(checkpoints),
+            at,
+            file,
+            pos: 0,
+            total,
+            parser: Parser::default(),
+        })
     }
 
     /// Adds the next bytes.
@@ -487,7 +500,7 @@ impl Incoming {
             );
         }
         self.file.sync()?;
-        Ok((self.home.adopt(self.at)?, header))
+        Ok((self.checkpoints.adopt(self.at)?, header))
     }
 }
 

@@ -70,7 +70,7 @@ pub(crate) struct Disk {
     votes: Mutex<VoteFile>,
     fs: Arc<dyn Fs>,
     pub(crate) dir: Arc<LogDir>,
-    pub(crate) folder: PathBuf,
+    pub(crate) partition_dir: PathBuf,
     policy: LogPolicy,
     mark: Mutex<MarkFile>,
     /// Held while files change, so that a scrub can see them at rest.
@@ -127,8 +127,8 @@ fn open_log(
 ) -> io::Result<Log> {
     let tp = TopicPartition::new("__cluster_metadata", 0);
     if dir.topic_id(&tp).map_err(to_io)?.is_some_and(|id| id != Uuid::ONE) {
-        let folder = dir.path().join(METADATA_DIR_NAME);
-        move_aside(&**dir.fs(), &folder, &folder.join(names::PARTITION_METADATA))?;
+        let partition_dir = dir.path().join(METADATA_DIR_NAME);
+        move_aside(&**dir.fs(), &partition_dir, &partition_dir.join(names::PARTITION_METADATA))?;
     }
     let start = state.purged.map_or(0, |p| p.offset + 1);
     let init = LogInit {
@@ -182,10 +182,10 @@ impl Disk {
         node: NodeId,
         voters: &[NodeId],
     ) -> Result<Found, QuorumError> {
-        let folder = dir.path().join(METADATA_DIR_NAME);
+        let partition_dir = dir.path().join(METADATA_DIR_NAME);
         let fs = Arc::clone(dir.fs());
-        let storage = |source| QuorumError::Storage { path: folder.clone(), source };
-        let survey = Survey::take(&fs, &folder, Checkpoints::Newest).map_err(storage)?;
+        let storage = |source| QuorumError::Storage { path: partition_dir.clone(), source };
+        let survey = Survey::take(&fs, &partition_dir, Checkpoints::Newest).map_err(storage)?;
         let voters = if survey.voters.is_empty() { voters } else { &survey.voters };
         let owes = survey.state.owed.and_then(types::log_id_at) > survey.reached;
         let has_peers = voters != [node] || (owes && survey.mark.has_peers);
@@ -194,19 +194,19 @@ impl Disk {
         }
         survey.repair(&*fs).map_err(storage)?;
         report(&survey);
-        let votes = VoteFile::open(Arc::clone(&fs), &folder).map_err(storage)?;
+        let votes = VoteFile::open(Arc::clone(&fs), &partition_dir).map_err(storage)?;
         let log = open_log(&dir, policy, votes.state(), &*clock).map_err(storage)?;
         let flushed = survey.mark.flushed.min(survey.reached);
         let mark = Mark { flushed, epoch: votes.state().epoch(), has_peers };
-        let mark = MarkFile::new(Arc::clone(&fs), &folder, mark, survey.reached);
-        let checkpoints = Arc::new(CheckpointDir::new(Arc::clone(&fs), &folder));
+        let mark = MarkFile::new(Arc::clone(&fs), &partition_dir, mark, survey.reached);
+        let checkpoints = Arc::new(CheckpointDir::new(Arc::clone(&fs), &partition_dir));
         let (checkpoint, mut header, mut image) = match survey.checkpoint {
             Some((file, header, image)) => (Some((file, header.clone())), header, image),
             None => (None, Header::default(), Image::default()),
         };
         checkpoints.remove_parts().map_err(storage)?;
         let covered = header.position();
-        let place = StorePlace::new(Arc::clone(&fs), &folder);
+        let place = StorePlace::new(Arc::clone(&fs), &partition_dir);
         let stored = place.load().map_err(storage)?.filter(|(_, header, _)| {
             let at = header.position().offset;
             at > covered.offset && at < log.log_end_offset()
@@ -228,7 +228,7 @@ impl Disk {
             votes,
             fs,
             dir,
-            folder,
+            partition_dir,
             policy,
             mark: Mutex::new(mark),
             writing: Mutex::default(),
@@ -248,7 +248,7 @@ impl Disk {
     /// Restores `quorum-state` and the mark from memory.
     pub(crate) fn scrub_vote(&self) -> Option<MetadataFinding> {
         lock(&self.mark).save();
-        lock(&self.votes).scrub(&self.folder)
+        lock(&self.votes).scrub(&self.partition_dir)
     }
 
     /// Verifies segments and checkpoints. Writes only wait while a finding is confirmed.
@@ -258,11 +258,11 @@ impl Disk {
                 let log = lock(&self.log);
                 (log.log_end_offset(), log.is_on_disk() && log.log_end_offset() > 0)
             };
-            let mut survey = Survey::take(&self.fs, &self.folder, Checkpoints::All)?;
+            let mut survey = Survey::take(&self.fs, &self.partition_dir, Checkpoints::All)?;
             // Even if nothing is lost yet, appends would go to a file that no start can read.
             if survey.findings.is_empty() && has_segment && !survey.segments_reach(end) {
                 let cause = "the active segment is truncated, outdated or missing";
-                survey.findings.push(MetadataFinding::new(&self.folder, cause));
+                survey.findings.push(MetadataFinding::new(&self.partition_dir, cause));
             }
             io::Result::Ok(Some(survey).filter(|s| !s.findings.is_empty()))
         };
@@ -287,7 +287,7 @@ impl Disk {
         if self.closing.load(Ordering::Relaxed) {
             return Err(io::Error::other("the node is stopping"));
         }
-        let survey = Survey::take(&self.fs, &self.folder, Checkpoints::Newest)?;
+        let survey = Survey::take(&self.fs, &self.partition_dir, Checkpoints::Newest)?;
         let end = types::position(survey.reached.as_ref()).offset + 1;
         if survey.lost.is_some()
             || survey.state.purged != self.state().purged
@@ -316,7 +316,7 @@ impl Disk {
     /// Makes durable what is owed. Waits while the disk is full.
     pub(crate) fn save_owed(&self, owed: Option<Position>) -> io::Result<()> {
         self.with_space(|| {
-            self.make_folder()?;
+            self.ensure_dir()?;
             lock(&self.votes).save_owed(owed)
         })
     }
@@ -416,7 +416,7 @@ impl Disk {
     /// Makes a vote durable. Waits while the disk is full.
     pub(crate) fn save_vote(&self, vote: Vote) -> io::Result<()> {
         self.with_space(|| {
-            self.make_folder()?;
+            self.ensure_dir()?;
             lock(&self.votes).save_vote(vote)
         })?;
         let mut file = lock(&self.mark);
@@ -440,7 +440,7 @@ impl Disk {
     pub(crate) fn purge(&self, upto: &LogId) -> io::Result<()> {
         let position = types::position(Some(upto));
         self.with_space(|| {
-            self.make_folder()?;
+            self.ensure_dir()?;
             lock(&self.votes).save_purged(position)
         })?;
         let (start, now) = (position.offset + 1, self.clock.now());
@@ -460,7 +460,7 @@ impl Disk {
         log.delete_expired(end, now).map_err(to_io).map(|_| ())
     }
 
-    /// Ends waiting for space; what is asked from now on fails where it would wait.
+    /// Ends waiting for space; a request made from now on fails where it would wait.
     pub(crate) fn begin_close(&self) {
         self.closing.store(true, Ordering::Relaxed);
     }
@@ -478,7 +478,7 @@ impl Disk {
         let path = self.reserve_path();
         let enough = |s: crate::base::ports::Space| s.usable > 16 * RESERVE_BYTES as u64;
         let taken = self.fs.stat(&path)?.is_some_and(|e| e.len == RESERVE_BYTES as u64);
-        if taken || !self.fs.space(&self.folder).is_ok_and(enough) {
+        if taken || !self.fs.space(&self.partition_dir).is_ok_and(enough) {
             return Ok(());
         }
         let file = self.fs.open(&path, OpenMode::Truncate)?;
@@ -491,22 +491,22 @@ impl Disk {
     }
 
     fn reserve_path(&self) -> PathBuf {
-        self.folder.join(RESERVE)
+        self.partition_dir.join(RESERVE)
     }
 
     /// The directory's own name is made durable before the first vote file, and not trusted without
     /// one: a process may have been killed right after it made the directory.
-    fn make_folder(&self) -> io::Result<()> {
+    fn ensure_dir(&self) -> io::Result<()> {
         if !lock(&self.votes).is_there() {
-            self.fs.create_dir_all(&self.folder)?;
-            self.fs.sync_dir(self.folder.parent().unwrap_or_else(|| Path::new(".")))?;
+            self.fs.create_dir_all(&self.partition_dir)?;
+            self.fs.sync_dir(self.partition_dir.parent().unwrap_or_else(|| Path::new(".")))?;
         }
         Ok(())
     }
 
     /// Does `what`; if the disk is full, gives up the reserve and tries again, then waits.
     fn with_space(&self, what: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        let mut said = false;
+        let mut is_logged = false;
         loop {
             match what() {
                 Err(e) if is_full(&e) => {
@@ -521,9 +521,9 @@ impl Disk {
                     if self.closing.load(Ordering::Relaxed) {
                         return Err(e);
                     }
-                    if !said {
+                    if !is_logged {
                         tracing::error!("Metadata writes are waiting for disk space: {e}");
-                        said = true;
+                        is_logged = true;
                     }
                     std::thread::sleep(FULL_PAUSE);
                 }

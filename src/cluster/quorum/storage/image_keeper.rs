@@ -28,14 +28,14 @@ const ROWS_MAX: usize = 64 * 1024;
 const QUIET: Duration = Duration::from_secs(2);
 
 /// What a node has besides the store.
-pub(crate) enum Beside {
+pub(crate) enum OtherStorage {
     /// A member of the quorum has a log and checkpoints.
     Log(Raft, LogStore),
     /// An observer has nothing.
     Nothing,
 }
 
-impl Beside {
+impl OtherStorage {
     fn voters(&self) -> StoredVoters {
         match self {
             Self::Log(raft, _) => {
@@ -65,7 +65,7 @@ impl Beside {
 
 /// Follows the image from where the store is.
 pub(crate) struct ImageKeeper {
-    pub(crate) beside: Beside,
+    pub(crate) other_storage: OtherStorage,
     pub(crate) place: StorePlace,
     /// The store, if the machine began with its image.
     pub(crate) store: Option<Arc<ImageStore>>,
@@ -94,14 +94,15 @@ impl ImageKeeper {
                 () = tokio::time::sleep(QUIET), if parts.len() >= ROWS_MAX => {}
             }
             due = Instant::now() + EVERY;
-            let many = partitions(&image) >= self.beside.partitions_min();
+            let many = partitions(&image) >= self.other_storage.partitions_min();
             let wanted = self.store.is_some() || many;
             if image.position == kept || !wanted {
                 continue;
             }
             kept = image.position;
             let (saved, changed) = (Arc::clone(&image), std::mem::take(&mut parts));
-            let saving = Self::save(&self.beside, &self.place, self.store.take(), saved, changed);
+            let saving =
+                Self::save(&self.other_storage, &self.place, self.store.take(), saved, changed);
             let mut saving = pin!(saving);
             // Updates that wait in the queue would each keep an old image in memory.
             let stored = loop {
@@ -124,15 +125,16 @@ impl ImageKeeper {
     }
 
     async fn save(
-        beside: &Beside,
+        other_storage: &OtherStorage,
         place: &StorePlace,
         store: Option<Arc<ImageStore>>,
         image: Arc<Image>,
         parts: BTreeSet<Part>,
     ) -> Result<Arc<ImageStore>, StoreError> {
         let last_log_id = types::log_id_at(image.position);
-        let (header, place) = (Header { last_log_id, voters: beside.voters() }, place.clone());
-        beside.flush().await.map_err(redb::Error::Io)?;
+        let (header, place) =
+            (Header { last_log_id, voters: other_storage.voters() }, place.clone());
+        other_storage.flush().await.map_err(redb::Error::Io)?;
         let saving = tokio::task::spawn_blocking(move || {
             let saved = match store {
                 Some(store) => store.update(&header, &image, &parts).map(|()| store),

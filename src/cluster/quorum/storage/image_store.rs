@@ -1,6 +1,6 @@
 //! `image.redb`: a large image, row by row, with its place in the log, so that a restart replays
 //! only what came after instead of all since the last checkpoint. It may be lost or damaged at any
-//! time: checkpoint and log make it anew. A small image has no such file. Uses `base`, `metadata`.
+//! time: checkpoint and log rebuild it. A small image has no such file. Uses `base`, `metadata`.
 //!
 //! redb trusts the pages that it reads, and may panic or skip rows if they are corrupt. So the file is
 //! only open during a load or an update, and `image.redb.crc` has the checksum of the closed file. A
@@ -235,15 +235,20 @@ impl StorageBackend for Backend {
 #[derive(Debug, Clone)]
 pub(crate) struct StorePlace {
     fs: Arc<dyn Fs>,
-    folder: PathBuf,
+    partition_dir: PathBuf,
     path: PathBuf,
     /// Held while the file is open or being verified.
     busy: Arc<Mutex<()>>,
 }
 
 impl StorePlace {
-    pub(crate) fn new(fs: Arc<dyn Fs>, folder: &Path) -> Self {
-        Self { fs, folder: folder.to_owned(), path: folder.join(FILE_NAME), busy: Arc::default() }
+    pub(crate) fn new(fs: Arc<dyn Fs>, partition_dir: &Path) -> Self {
+        Self {
+            fs,
+            partition_dir: partition_dir.to_owned(),
+            path: partition_dir.join(FILE_NAME),
+            busy: Arc::default(),
+        }
     }
 
     fn busy(&self) -> MutexGuard<'_, ()> {
@@ -263,7 +268,8 @@ impl StorePlace {
 
     /// Compares the store with its checksum, if it has one.
     pub(crate) fn verify(&self) -> Option<MetadataFinding> {
-        let stored = if_present(self.fs.read(&self.folder.join(CHECKSUM_NAME), 4)).transpose()?;
+        let stored =
+            if_present(self.fs.read(&self.partition_dir.join(CHECKSUM_NAME), 4)).transpose()?;
         match stored.and_then(|stored| Ok(stored == self.checksum()?)) {
             Ok(true) => None,
             Ok(false) => Some(MetadataFinding::new(&self.path, "its checksum does not match")),
@@ -279,16 +285,14 @@ impl StorePlace {
 
     fn set_aside_if_corrupt(&self) -> Option<MetadataFinding> {
         let finding = self.verify()?;
-        Some(
-            finding.after(
-                &move_aside(&*self.fs, &self.folder, &self.path).and_then(|()| self.remove()),
-            ),
-        )
+        Some(finding.after(
+            &move_aside(&*self.fs, &self.partition_dir, &self.path).and_then(|()| self.remove()),
+        ))
     }
 
     fn is_usable(&self) -> io::Result<bool> {
         Ok(self.set_aside_if_corrupt().is_none()
-            && self.fs.stat(&self.folder.join(CHECKSUM_NAME))?.is_some())
+            && self.fs.stat(&self.partition_dir.join(CHECKSUM_NAME))?.is_some())
     }
 
     /// Opens the store for `work`, closes it and records its checksum.
@@ -297,7 +301,7 @@ impl StorePlace {
         mode: OpenMode,
         work: impl FnOnce(&OpenStore) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let checksum = self.folder.join(CHECKSUM_NAME);
+        let checksum = self.partition_dir.join(CHECKSUM_NAME);
         self.fs.remove_file(&checksum).map_err(redb::Error::Io)?;
         let file = self.fs.open(&self.path, mode).map_err(redb::Error::Io)?;
         let mut builder = Database::builder();
@@ -336,7 +340,7 @@ impl StorePlace {
 
     /// Removes the store.
     pub(crate) fn remove(&self) -> io::Result<()> {
-        self.fs.remove_file(&self.folder.join(CHECKSUM_NAME))?;
+        self.fs.remove_file(&self.partition_dir.join(CHECKSUM_NAME))?;
         self.fs.remove_file(&self.path)
     }
 

@@ -31,8 +31,8 @@ use super::{
 };
 use crate::quorum::{
     entry,
+    maintenance::election_backoff::ElectionBackoff,
     types::{self, Entry, LogId, TypeConfig, Vote},
-    upkeep::truce::Truce,
 };
 
 /// A read ends after about this many bytes, in bytes of batches.
@@ -44,7 +44,7 @@ const IDLE: Duration = Duration::from_secs(1);
 /// And is looked after again when there is nothing to write for so long.
 const IDLE_AGAIN: Duration = Duration::from_secs(60);
 
-/// What the writer thread is asked to do, in this order.
+/// What the writer thread has to do, in this order.
 pub(crate) enum Io {
     /// Write batches, and call back once they are durable.
     Append { batches: Vec<Bytes>, last: u64, done: IOFlushed<TypeConfig> },
@@ -58,7 +58,7 @@ pub(crate) enum Io {
     Purge { upto: LogId, done: Done },
     /// The same, for an entry that the log has. After a failure the next one drops them.
     Trim { upto: LogId },
-    /// Make all that was asked before durable.
+    /// Make all that was queued before durable.
     Flush { done: Done },
     /// End.
     Stop,
@@ -205,17 +205,17 @@ fn gone() -> io::Error {
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
-    io: Way,
-    pub(crate) truce: Arc<Truce>,
+    io: WriterHandle,
+    pub(crate) election_backoff: Arc<ElectionBackoff>,
     /// See [`LogStore::lend`]. The last field, so that it is dropped after the directory.
     _loan: Option<watch::Receiver<()>>,
 }
 
-/// Tells when a lent [`LogStore`] and all its clones are gone.
+/// Signals when a lent [`LogStore`] and all its clones are gone.
 #[derive(Debug)]
-pub(crate) struct Loan(watch::Sender<()>);
+pub(crate) struct StoreLease(watch::Sender<()>);
 
-impl Loan {
+impl StoreLease {
     pub(crate) async fn returned(&self) {
         self.0.closed().await;
     }
@@ -223,14 +223,14 @@ impl Loan {
 
 /// The way to who writes.
 #[derive(Debug, Clone)]
-enum Way {
+enum WriterHandle {
     /// A thread of its own.
     Thread(mpsc::Sender<Io>),
-    /// Whoever asks.
+    /// The caller.
     Here(Arc<Writer>),
 }
 
-impl Way {
+impl WriterHandle {
     fn send(&self, what: Io) -> io::Result<()> {
         match self {
             Self::Thread(io) => io.send(what).map_err(|_| gone()),
@@ -245,13 +245,13 @@ impl Way {
 /// The thread that writes, if there is one.
 #[derive(Debug)]
 pub(crate) struct WriterThread {
-    io: Way,
+    io: WriterHandle,
     shared: Arc<Shared>,
     handle: Option<std::thread::JoinHandle<()>>,
 }
 
 impl WriterThread {
-    /// Ends the thread after all that was asked of it; closes the log.
+    /// Ends the thread after all that was queued for it; closes the log.
     pub(crate) async fn stop(self) {
         self.shared.disk.begin_close();
         // It may have ended already.
@@ -280,21 +280,21 @@ impl LogStore {
         let shared = Arc::new(Shared { tail: Mutex::new(tail), disk });
         let writer = Writer { shared: Arc::clone(&shared), was_slow: AtomicBool::new(false) };
         let (io, handle) = if own_thread {
-            let (io, asked) = mpsc::channel();
+            let (io, requests) = mpsc::channel();
             let thread = std::thread::Builder::new().name("quorum-log".to_owned());
-            (Way::Thread(io), Some(thread.spawn(move || writer.run(&asked))?))
+            (WriterHandle::Thread(io), Some(thread.spawn(move || writer.run(&requests))?))
         } else {
-            (Way::Here(Arc::new(writer)), None)
+            (WriterHandle::Here(Arc::new(writer)), None)
         };
         let thread = WriterThread { io: io.clone(), shared: Arc::clone(&shared), handle };
-        Ok((Self { shared, io, truce: Arc::default(), _loan: None }, thread))
+        Ok((Self { shared, io, election_backoff: Arc::default(), _loan: None }, thread))
     }
 
     /// A clone for work that nobody joins: Raft's shutdown waits only for its core, and an aborted
     /// task leaves its blocking work running. Both keep the directory locked, and may write to it.
-    pub(crate) fn lend(&self) -> (Self, Loan) {
+    pub(crate) fn lend(&self) -> (Self, StoreLease) {
         let (lender, borrower) = watch::channel(());
-        (Self { _loan: Some(borrower), ..self.clone() }, Loan(lender))
+        (Self { _loan: Some(borrower), ..self.clone() }, StoreLease(lender))
     }
 
     /// Whether there is a vote file, and the entry that this member owed when it ended.
@@ -319,18 +319,18 @@ impl LogStore {
 
     /// Makes durable what this member owes.
     pub(crate) async fn owe(&self, owed: Option<LogId>) -> io::Result<()> {
-        self.ask(|done| Io::Owe { owed, done }).await
+        self.submit(|done| Io::Owe { owed, done }).await
     }
 
     /// Waits until all that was appended is durable.
     pub(crate) async fn flush(&self) -> io::Result<()> {
-        self.ask(|done| Io::Flush { done }).await
+        self.submit(|done| Io::Flush { done }).await
     }
 
-    async fn ask(&self, what: impl FnOnce(Done) -> Io) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
+    async fn submit(&self, what: impl FnOnce(Done) -> Io) -> io::Result<()> {
+        let (done, reply) = oneshot::channel();
         self.io.send(what(done))?;
-        answer.await.map_err(|_| gone())?
+        reply.await.map_err(|_| gone())?
     }
 
     /// The entries of `from..to`, about `max` bytes of them but at least one if there are any;
@@ -408,7 +408,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        self.truce.while_saving(self.ask(|done| Io::Vote { vote, done })).await?;
+        self.election_backoff.while_saving(self.submit(|done| Io::Vote { vote, done })).await?;
         self.shared.tail().vote = Some(vote);
         Ok(())
     }
@@ -439,14 +439,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         self.shared.tail().truncate(last_log_id);
         let last = last_log_id.map(|id| id.index);
-        self.ask(|done| Io::Truncate { last, done }).await
+        self.submit(|done| Io::Truncate { last, done }).await
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let replaces_log = self.bounds().1 <= upto.index;
         self.shared.tail().purge(upto);
         if replaces_log {
-            return self.ask(|done| Io::Purge { upto, done }).await;
+            return self.submit(|done| Io::Purge { upto, done }).await;
         }
 
         // This only frees space, and Raft would send no heartbeat while it waits for the syncs.
@@ -462,10 +462,10 @@ struct Writer {
 }
 
 impl Writer {
-    fn run(&self, asked: &mpsc::Receiver<Io>) {
+    fn run(&self, requests: &mpsc::Receiver<Io>) {
         let mut idle = IDLE;
         loop {
-            let first = match asked.recv_timeout(idle) {
+            let first = match requests.recv_timeout(idle) {
                 Ok(first) => first,
                 Err(mpsc::RecvTimeoutError::Timeout) => {
                     if let Err(e) = self.shared.disk.reserve() {
@@ -477,14 +477,14 @@ impl Writer {
                 Err(mpsc::RecvTimeoutError::Disconnected) => return self.shared.disk.close(),
             };
             let mut queue = VecDeque::from([first]);
-            queue.extend(asked.try_iter());
+            queue.extend(requests.try_iter());
             if !self.all(queue) {
                 return;
             }
         }
     }
 
-    /// Does all that is queued; false once it was told to end.
+    /// Does all that is queued; false once it was signalled to end.
     fn all(&self, mut queue: VecDeque<Io>) -> bool {
         let _writing = self.shared.disk.writing();
         while let Some(next) = queue.pop_front() {
@@ -544,7 +544,7 @@ impl Writer {
 
     fn one(&self, what: Io) {
         let disk = &self.shared.disk;
-        // Who asked may have gone: then nobody needs the answer.
+        // The caller may have gone: then nobody needs the result.
         let _ = match what {
             Io::Vote { vote, done } => done.send(disk.save_vote(vote)),
             Io::Owe { owed, done } => {

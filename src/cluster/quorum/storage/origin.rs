@@ -1,5 +1,5 @@
-//! Whose metadata a directory holds, told from a few bytes and without a change to any file: those
-//! of Apache Kafka have the same names as ours and another content. Uses `record`.
+//! Whose metadata a directory holds, determined from a few bytes and without a change to any file:
+//! those of Apache Kafka have the same names as ours and another content. Uses `record`.
 
 use std::{io, path::Path};
 
@@ -25,25 +25,24 @@ const BATCH_BYTES_MAX: usize = 16 << 20;
 const VOTE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Whether `metadata_dir` holds metadata of ours; false where it holds none that can be read. To be
-/// asked before anything there is written, renamed or removed.
+/// called before anything there is written, renamed or removed.
 ///
 /// # Errors
 /// `Foreign` if the metadata is Apache Kafka's, `Storage` if a file cannot be read.
 pub fn has_metadata(fs: &dyn Fs, metadata_dir: &Path) -> Result<bool, QuorumError> {
-    let folder = metadata_dir.join(METADATA_DIR_NAME);
-    let entries = match fs.read_dir(&folder) {
+    let partition_dir = metadata_dir.join(METADATA_DIR_NAME);
+    let entries = match fs.read_dir(&partition_dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
-        entries => {
-            entries.map_err(|source| QuorumError::Storage { path: folder.clone(), source })?
-        }
+        entries => entries
+            .map_err(|source| QuorumError::Storage { path: partition_dir.clone(), source })?,
     };
     let mut ours = false;
     for entry in entries.iter().filter(|e| !e.is_dir && e.len > 0) {
-        let path = folder.join(&entry.name);
+        let path = partition_dir.join(&entry.name);
         let foreign = if entry.name == vote_file::FILE_NAME {
             fs.read(&path, VOTE_BYTES_MAX).map(|text| is_kafkas_vote(&text).then_some(true))
         } else if entry.name == mark::FILE_NAME {
-            Mark::read(fs, &folder).map(|mark| mark.and_then(|m| m.flushed).map(|_| false))
+            Mark::read(fs, &partition_dir).map(|mark| mark.and_then(|m| m.flushed).map(|_| false))
         } else if entry.name.ends_with(".log") || is_image(&entry.name) {
             first_batch(fs, &path).map(|batch| batch.and_then(|b| is_kafkas(&b)))
         } else {
@@ -133,10 +132,10 @@ mod tests {
 
     fn look(files: &[(&str, &[u8])]) -> Result<bool, String> {
         let tmp = tempfile::tempdir().unwrap();
-        let folder = tmp.path().join(METADATA_DIR_NAME);
-        OsFs.create_dir_all(&folder).unwrap();
+        let partition_dir = tmp.path().join(METADATA_DIR_NAME);
+        OsFs.create_dir_all(&partition_dir).unwrap();
         for (name, content) in files {
-            OsFs.write_atomic(&folder.join(name), content).unwrap();
+            OsFs.write_atomic(&partition_dir.join(name), content).unwrap();
         }
         has_metadata(&OsFs, tmp.path()).map_err(|e| match e {
             QuorumError::Foreign(path) => path.file_name().unwrap().to_str().unwrap().to_owned(),

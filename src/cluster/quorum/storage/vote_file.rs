@@ -200,7 +200,7 @@ impl VoteFile {
     }
 
     /// Makes `vote` durable. That a vote became a leader's needs no write: the promise is the
-    /// same, and a restarted member must be elected anew in any case.
+    /// same, and a restarted member must be re-elected in any case.
     ///
     /// # Errors
     /// The write failed; the vote must not be acted upon.

@@ -13,7 +13,7 @@ use super::VoterChanges;
 use crate::{
     pb::quorum::{self as pb, raft_client::RaftClient},
     quorum::{
-        rpc::network::{Caller, said},
+        rpc::network::{Caller, status_text},
         settings::{Address, DynamicVoters, Leadership, QuorumTimeouts, Voter},
         types,
     },
@@ -23,8 +23,8 @@ use crate::{
 const EVERY: Duration = Duration::from_millis(500);
 /// A member that knows no leader for so long may have been removed while it was away.
 const LOST_AFTER: Duration = Duration::from_secs(5);
-/// The leader lets a new voter catch up before it answers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The leader lets a new voter catch up before it responds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// See the file's head.
 pub(crate) struct Enrolment {
@@ -41,17 +41,17 @@ pub(crate) struct Enrolment {
 enum Failed {
     /// Another node leads.
     Elsewhere(Voter),
-    /// It was refused, or there was no answer.
-    Refused(String),
+    /// It was rejected, or there was no response.
+    Rejected(String),
 }
 
 impl Enrolment {
     /// Never ends.
     pub(crate) async fn run(self) {
         let mut led = Instant::now();
-        let mut asked = 0;
-        // What each controller answered, so that it is not said again.
-        let mut said: BTreeMap<String, String> = BTreeMap::new();
+        let mut attempts = 0;
+        // Each controller's response, so that it is not logged again.
+        let mut logged: BTreeMap<String, String> = BTreeMap::new();
         loop {
             tokio::time::sleep(EVERY).await;
             if self.leadership.borrow().leader.is_some() {
@@ -60,28 +60,28 @@ impl Enrolment {
             if self.is_known() && led.elapsed() < LOST_AFTER {
                 continue;
             }
-            let whom = self.whom(asked);
-            asked += 1;
+            let whom = self.whom(attempts);
+            attempts += 1;
             let Some(mut whom) = whom else { continue };
-            let mut result = self.ask(&whom).await;
+            let mut result = self.send_request(&whom).await;
             if let Err(Failed::Elsewhere(leader)) = result {
                 whom = leader.authority();
-                result = self.ask(&whom).await;
+                result = self.send_request(&whom).await;
             }
             let why = match result {
                 Ok(()) => {
-                    said.clear();
+                    logged.clear();
                     continue;
                 }
                 Err(Failed::Elsewhere(leader)) => format!("node {} is the leader", leader.id),
-                Err(Failed::Refused(why)) => why,
+                Err(Failed::Rejected(why)) => why,
             };
-            if said.get(&whom) != Some(&why) {
+            if logged.get(&whom) != Some(&why) {
                 tracing::info!(
                     controller = whom,
                     "This controller is not a quorum member yet: {why}"
                 );
-                said.insert(whom, why);
+                logged.insert(whom, why);
             }
         }
     }
@@ -95,7 +95,7 @@ impl Enrolment {
     }
 
     /// The leader if one is known, else each voter and each bootstrap server in turn.
-    fn whom(&self, asked: usize) -> Option<String> {
+    fn whom(&self, attempts: usize) -> Option<String> {
         let voters = self.changes.voters();
         let leader = self.leadership.borrow().leader;
         if let Some(leader) = voters.iter().find(|v| Some(v.id) == leader) {
@@ -104,11 +104,11 @@ impl Enrolment {
         let others = voters.iter().filter(|v| v.id != self.own.id).map(Voter::authority);
         let bootstrap = self.settings.bootstrap.iter().map(Address::authority);
         let all: Vec<_> = others.chain(bootstrap).collect();
-        all.get(asked % all.len().max(1)).cloned()
+        all.get(attempts % all.len().max(1)).cloned()
     }
 
-    async fn ask(&self, whom: &str) -> Result<(), Failed> {
-        let refused = |why: String| Failed::Refused(why);
+    async fn send_request(&self, whom: &str) -> Result<(), Failed> {
+        let refused = |why: String| Failed::Rejected(why);
         let channel =
             self.caller.channel(whom, &self.timeouts).map_err(|e| refused(e.to_string()))?;
         let request = self.caller.sign(pb::EnrolRequest {
@@ -116,9 +116,9 @@ impl Enrolment {
             as_voter: self.settings.auto_join,
         });
         let mut client = RaftClient::new(channel);
-        let reply = timeout(ANSWER_TIMEOUT, client.enrol(request)).await;
+        let reply = timeout(RESPONSE_TIMEOUT, client.enrol(request)).await;
         let reply = reply.map_err(|_| refused("no response in time".to_owned()))?;
-        let reply = reply.map_err(|status| refused(said(&status)))?.into_inner();
+        let reply = reply.map_err(|status| refused(status_text(&status)))?.into_inner();
         if reply.done {
             return Ok(());
         }

@@ -9,7 +9,7 @@
 
 pub(super) mod enrol;
 pub(super) mod recall;
-pub(super) mod standing;
+pub(super) mod status;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -205,29 +205,29 @@ impl VoterChanges {
         self.commit(Change::RemoveVoters([key.id].into()), deadline).await
     }
 
-    /// Waits until a majority of `staying` has answered a request that was sent after this call. The
-    /// removal takes effect when it is appended, so without that majority it could be neither
-    /// committed nor undone, and a voter that has just died still looks as if it were up.
+    /// Waits until a majority of `staying` has responded to a request that was sent after this
+    /// call. The removal takes effect when it is appended, so without that majority it could be
+    /// neither committed nor undone, and a voter that has just died still looks as if it were up.
     async fn confirm_majority(
         &self,
         leaving: VoterKey,
         staying: Vec<NodeId>,
         deadline: Instant,
     ) -> Result<(), VoterChangeError> {
-        let asked = <openraft::TokioInstant as openraft::Instant>::now();
+        let requested_at = <openraft::TokioInstant as openraft::Instant>::now();
         let metrics = self.raft.metrics();
 
         loop {
             let silent: Vec<_> = {
                 let now = metrics.borrow_watched();
-                let Some(heard) = &now.heartbeat else {
+                let Some(heartbeats) = &now.heartbeat else {
                     return Err(VoterChangeError::NotLeader { hint: now.current_leader });
                 };
-                let has_answered = |id: &NodeId| {
-                    let sent = heard.get(id).copied().flatten();
-                    *id == now.id || sent.is_some_and(|sent| *sent > asked)
+                let has_acked = |id: &NodeId| {
+                    let sent = heartbeats.get(id).copied().flatten();
+                    *id == now.id || sent.is_some_and(|sent| *sent > requested_at)
                 };
-                staying.iter().filter(|id| !has_answered(id)).map(ToString::to_string).collect()
+                staying.iter().filter(|id| !has_acked(id)).map(ToString::to_string).collect()
             };
             if silent.len() * 2 < staying.len() {
                 return Ok(());
@@ -264,8 +264,8 @@ impl VoterChanges {
         self.commit(Change::SetNodes([(key.id, peer)].into()), deadline).await
     }
 
-    /// A controller says that it is there: a voter that moved is recorded anew, any other is sent
-    /// the log from now on and, if it asks for it, made a voter.
+    /// A controller says that it is there: a voter that moved is recorded again, any other is sent
+    /// the log from now on and, if it requests it, made a voter.
     ///
     /// # Errors
     /// See [`VoterChangeError`].
@@ -304,7 +304,7 @@ impl VoterChanges {
     }
 
     /// The voter with the id of `new` and another directory, unless it still responds: two running
-    /// nodes with one id would remove each other in turns.
+    /// nodes with one id would remove each other repeatedly.
     fn replaced_by(&self, new: VoterKey) -> Option<VoterKey> {
         let old = self.voters().iter().map(Voter::key).find(|old| old.id == new.id)?;
         (old != new && !self.peers.silent(&[old.id]).is_empty()).then_some(old)

@@ -1,6 +1,6 @@
-//! A controller that starts asks the others what it had promised them, and settles its standing by
-//! their answers. Where voters are configured it also says where it listens: that may be elsewhere
-//! than their configuration says, and a leader sends the log there. Uses `base`, `pb`.
+//! A controller that starts asks the others what it had promised them, and settles its status by
+//! their responses. Where voters are configured it also says where it listens: that may be
+//! elsewhere than their configuration says, and a leader sends the log there. Uses `base`, `pb`.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -10,39 +10,39 @@ use tonic::{Status, transport::Channel};
 
 use super::{
     VoterChanges,
-    standing::{Answer, Own, Standing, Standings, all_remember, judge},
+    status::{Own, SharedStatus, VoterReport, VoterStatus, all_remember, judge},
 };
 use crate::{
     base::{Backoff, NodeId},
     pb::quorum::{self as pb, raft_client::RaftClient},
     quorum::{
         machine::Raft,
-        rpc::{network::Caller, stranger},
+        maintenance::failure_detector::{LeaderContact, PRE_VOTE_INTERVAL, STAGGER},
+        rpc::{foreign_peer, network::Caller},
         settings::{Address, QuorumSettings, QuorumTimeouts, Voter},
         storage::log_store::LogStore,
         types::{self, BadMessage, LogId, Vote},
-        upkeep::attend::{ASK_AGAIN, LeaderHeard, STAGGER},
     },
 };
 
-/// Another controller that is silent for so long has nothing to say. Without an answer this one
+/// Another controller that is silent for so long has nothing to say. Without a response this one
 /// takes part all the same, if it remembers: it must not wait for a broken network.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// Pause before all are asked again, at first and at most. The nodes of a test cluster start within
-/// milliseconds of each other.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// Pause before all are queried again, at first and at most. The nodes of a test cluster start
+/// within milliseconds of each other.
 const AGAIN: Duration = Duration::from_millis(5);
 const AGAIN_MAX: Duration = Duration::from_millis(100);
-/// What it waits for is said after this, and again after each [`SAID_EVERY`].
-const SAID_AFTER: Duration = Duration::from_secs(2);
-const SAID_EVERY: Duration = Duration::from_secs(60);
+/// What it waits for is said after this, and again after each [`LOG_INTERVAL`].
+const LOG_AFTER: Duration = Duration::from_secs(2);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// See the file's head.
 pub(crate) struct Recall {
     pub(crate) raft: Raft,
     pub(crate) log: LogStore,
-    pub(crate) standings: Arc<Standings>,
+    pub(crate) voter_status: Arc<SharedStatus>,
     pub(crate) changes: Arc<VoterChanges>,
-    pub(crate) heard: Arc<LeaderHeard>,
+    pub(crate) contact: Arc<LeaderContact>,
     /// This node, and where it listens.
     pub(crate) own: Voter,
     /// `controller.quorum.bootstrap.servers`.
@@ -68,13 +68,13 @@ impl Recall {
         loop {
             tokio::time::sleep(self.timeouts.fetch / 4).await;
             if !self.changes.is_dynamic() && self.is_forgotten() {
-                self.ask_all(&mut channels, PATIENCE).await;
+                self.query_all(&mut channels, TIMEOUT).await;
             }
         }
     }
 
     /// Every voter of a new cluster begins with a vote for itself, so its first election has no
-    /// winner. They ask again in turn, rather than after the election timeout.
+    /// winner. They campaign again by rank, rather than after the election timeout.
     async fn elect_first_leader(&self) {
         let voters = self.changes.voters();
         let before = voters.iter().filter(|voter| voter.id < self.own.id).count();
@@ -90,7 +90,7 @@ impl Recall {
             tokio::time::sleep(STAGGER * u32::try_from(before).unwrap_or(0)).await;
         }
         // A pre-vote changes nothing while the others are still starting.
-        let mut backoff = Backoff::new(AGAIN, ASK_AGAIN);
+        let mut backoff = Backoff::new(AGAIN, PRE_VOTE_INTERVAL);
         while is_new() && self.raft.trigger().elect(true).await.is_ok() {
             tokio::time::sleep(backoff.next_delay()).await;
         }
@@ -105,7 +105,7 @@ impl Recall {
                 let epoch = server.borrow_and_update().vote.leader_id.term;
                 (data.borrow_and_update().last_log, epoch)
             };
-            if self.standings.holds(last, epoch) {
+            if self.voter_status.holds(last, epoch) {
                 return;
             }
             tokio::select! {
@@ -120,50 +120,51 @@ impl Recall {
     /// Whether no leader has sent anything for a while.
     fn is_forgotten(&self) -> bool {
         let leads = self.raft.server_metrics().borrow_watched().state == ServerState::Leader;
-        !leads && self.heard.silent_for(self.timeouts.fetch / 2)
+        !leads && self.contact.silent_for(self.timeouts.fetch / 2)
     }
 
-    /// Asks until it is known where this member stands.
+    /// Queries until this member's status is known.
     async fn settle(&self, channels: &mut Channels) -> std::io::Result<()> {
         let (remembers, owed) = self.log.remembers();
         let started = Instant::now();
-        let (mut backoff, mut say) = (Backoff::new(AGAIN, AGAIN_MAX), started + SAID_AFTER);
-        while let Standing::Away { forgot } = self.standings.now() {
+        let (mut backoff, mut say) = (Backoff::new(AGAIN, AGAIN_MAX), started + LOG_AFTER);
+        while let VoterStatus::Away { forgot } = self.voter_status.now() {
             // Each round waits longer, until it is long enough for a slow network.
-            let patience = (started.elapsed() / 4).min(self.timeouts.request).max(PATIENCE);
-            let answers = self.ask_all(channels, patience).await;
+            let max_wait = (started.elapsed() / 4).min(self.timeouts.request).max(TIMEOUT);
+            let reports = self.query_all(channels, max_wait).await;
             let own = Own {
                 forgot,
                 last: self.raft.data_metrics().borrow_watched().last_log,
                 owed,
                 voters: self.changes.members().voter_ids().count(),
             };
-            let mut next = judge(&own, &answers);
+            let mut next = judge(&own, &reports);
             let is_blank = own.last.is_none_or(|last| types::term(&last) == 0);
-            let is_orphaned = next == Standing::Whole && forgot && is_blank && self.partitions > 0;
+            let is_orphaned =
+                next == VoterStatus::Whole && forgot && is_blank && self.partitions > 0;
             if is_orphaned {
-                next = Standing::Away { forgot };
+                next = VoterStatus::Away { forgot };
             }
             match next {
-                Standing::Away { .. } => {
-                    // As of now: it answers others that it remembers nothing.
-                    self.standings.set(next);
+                VoterStatus::Away { .. } => {
+                    // As of now: it reports to others that it remembers nothing.
+                    self.voter_status.set(next);
                     if Instant::now() >= say {
-                        say = Instant::now() + SAID_EVERY;
+                        say = Instant::now() + LOG_INTERVAL;
                         match is_orphaned {
-                            true => tell_orphaned(self.partitions),
-                            false => tell(&answers),
+                            true => log_orphaned(self.partitions),
+                            false => log_reports(&reports),
                         }
                     }
                     tokio::time::sleep(backoff.next_delay()).await;
                 }
                 // A candidate that was not heard may have a vote of its last life.
-                Standing::Owes(_)
-                    if !all_remember(&answers) && started.elapsed() < self.timeouts.election =>
+                VoterStatus::Owes(_)
+                    if !all_remember(&reports) && started.elapsed() < self.timeouts.election =>
                 {
                     tokio::time::sleep_until(started + self.timeouts.election).await;
                 }
-                Standing::Owes(owed) => {
+                VoterStatus::Owes(owed) => {
                     let (offset, epoch) = (owed.index, types::term(&owed));
                     if remembers {
                         tracing::warn!(
@@ -181,24 +182,24 @@ impl Recall {
                         );
                     }
                     self.log.owe(Some(owed)).await?;
-                    self.standings.set(next);
-                    if answers.iter().all(|a| !a.remembers) {
+                    self.voter_status.set(next);
+                    if reports.iter().all(|a| !a.remembers) {
                         keep_epoch(&self.raft).await;
                     }
                 }
-                Standing::Whole => {
+                VoterStatus::Whole => {
                     if !remembers || owed.is_some() {
                         self.log.owe(None).await?;
                     }
-                    self.standings.set(next);
+                    self.voter_status.set(next);
                 }
             }
         }
         Ok(())
     }
 
-    /// Asks all other controllers at once.
-    async fn ask_all(&self, channels: &mut Channels, patience: Duration) -> Vec<Answer> {
+    /// Queries all other controllers at once.
+    async fn query_all(&self, channels: &mut Channels, max_wait: Duration) -> Vec<VoterReport> {
         let voters = self.changes.voters();
         let others = voters.iter().filter(|v| v.id != self.own.id).map(Voter::authority);
         let own = self.own.authority();
@@ -211,30 +212,30 @@ impl Recall {
                 let channel = self.caller.channel(&at, &self.timeouts).ok()?;
                 channels.insert(at.clone(), channel);
             }
-            channels.get(&at).cloned().map(|channel| self.ask(at, channel, patience))
+            channels.get(&at).cloned().map(|channel| self.query(at, channel, max_wait))
         });
-        let answers = futures::future::join_all(calls.collect::<Vec<_>>()).await;
-        let by_id = answers.into_iter().flatten().map(|a| (a.id, a));
+        let reports = futures::future::join_all(calls.collect::<Vec<_>>()).await;
+        let by_id = reports.into_iter().flatten().map(|a| (a.id, a));
         let by_id: BTreeMap<_, _> = by_id.filter(|(id, _)| *id != self.own.id).collect();
         by_id.into_values().collect()
     }
 
     /// What another voter says; `None` if it says nothing, or is no voter.
-    async fn ask(&self, at: String, channel: Channel, patience: Duration) -> Option<Answer> {
+    async fn query(&self, at: String, channel: Channel, max_wait: Duration) -> Option<VoterReport> {
         let node = Some(types::voter_to_pb(&self.own));
         let request = self.caller.sign(pb::RecallRequest { node });
         let mut client = RaftClient::new(channel);
-        let reply = match timeout(patience, client.recall(request)).await.ok()? {
+        let reply = match timeout(max_wait, client.recall(request)).await.ok()? {
             Ok(reply) => reply.into_inner(),
             Err(status) => {
-                if stranger::is_suspect(&status) {
+                if foreign_peer::is_suspect(&status) {
                     self.changes.peers.suspects.look(at, &status);
                 }
                 return None;
             }
         };
         let votes = reply.votes;
-        answer_from_pb(reply).ok().filter(|_| votes)
+        report_from_pb(reply).ok().filter(|_| votes)
     }
 }
 
@@ -244,11 +245,11 @@ type Channels = BTreeMap<String, Channel>;
 ///
 /// # Errors
 /// The vote file cannot be written.
-pub(crate) async fn first_standing(
+pub(crate) async fn initial_status(
     raft: &Raft,
     log: &LogStore,
     settings: &QuorumSettings,
-) -> std::io::Result<Standing> {
+) -> std::io::Result<VoterStatus> {
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
     let mut voters: Vec<_> = members.voter_ids().collect();
     if voters.is_empty() {
@@ -258,15 +259,15 @@ pub(crate) async fn first_standing(
     // Nobody else can know what the only voter promised.
     if voters != [settings.node_id] || log.is_incomplete() {
         return Ok(match owed {
-            // What it promised since it was told that is on disk.
-            Some(owed) if remembers && log.lacks(owed) => Standing::Owes(owed),
-            _ => Standing::Away { forgot: !remembers },
+            // What it promised since it learned that is on disk.
+            Some(owed) if remembers && log.lacks(owed) => VoterStatus::Owes(owed),
+            _ => VoterStatus::Away { forgot: !remembers },
         });
     }
     if !remembers {
         log.owe(None).await?;
     }
-    Ok(Standing::Whole)
+    Ok(VoterStatus::Whole)
 }
 
 /// The log proves an epoch that the vote file had, which is gone, and nobody else remembers it either:
@@ -291,7 +292,7 @@ fn is_new(vote: Vote, id: NodeId, last: Option<LogId>) -> bool {
     vote == Vote::new(1, id) && last.is_none_or(|last| types::term(&last) == 0)
 }
 
-fn tell_orphaned(partitions: usize) {
+fn log_orphaned(partitions: usize) {
     tracing::error!(
         "No controller that responds has metadata, but the log directories contain {partitions} \
          partitions, so this is not a new cluster. Start the other controllers. If their metadata \
@@ -300,9 +301,9 @@ fn tell_orphaned(partitions: usize) {
     );
 }
 
-fn tell(answers: &[Answer]) {
-    let there: Vec<_> = answers.iter().map(|a| a.id.0).collect();
-    if answers.iter().any(|a| a.remembers) {
+fn log_reports(reports: &[VoterReport]) {
+    let there: Vec<_> = reports.iter().map(|a| a.id.0).collect();
+    if reports.iter().any(|a| a.remembers) {
         tracing::warn!(
             answered = ?there,
             "The metadata log is empty or older than what this controller had acknowledged: it \
@@ -313,8 +314,8 @@ fn tell(answers: &[Answer]) {
     }
 }
 
-fn answer_from_pb(r: pb::RecallReply) -> Result<Answer, BadMessage> {
-    Ok(Answer {
+fn report_from_pb(r: pb::RecallReply) -> Result<VoterReport, BadMessage> {
+    Ok(VoterReport {
         id: NodeId(r.node),
         remembers: r.remembers,
         epoch: r.epoch,
@@ -329,22 +330,22 @@ fn answer_from_pb(r: pb::RecallReply) -> Result<Answer, BadMessage> {
 ///
 /// # Errors
 /// It has just started, and does not know itself.
-pub(crate) fn answer(
+pub(crate) fn handle_recall(
     raft: &Raft,
-    standings: &Standings,
+    voter_status: &SharedStatus,
     log: &LogStore,
     caller: NodeId,
 ) -> Result<pb::RecallReply, Status> {
-    let standing = standings.now();
-    if standing == (Standing::Away { forgot: false }) {
+    let status = voter_status.now();
+    if status == (VoterStatus::Away { forgot: false }) {
         return Err(Status::unavailable("this controller has just started"));
     }
     let (data, server) = (raft.data_metrics(), raft.server_metrics());
     let (data, server) = (data.borrow_watched(), server.borrow_watched());
-    let owed = match standing {
-        Standing::Owes(owed) => Some(owed),
-        Standing::Away { .. } => log.remembers().1,
-        Standing::Whole => None,
+    let owed = match status {
+        VoterStatus::Owes(owed) => Some(owed),
+        VoterStatus::Away { .. } => log.remembers().1,
+        VoterStatus::Whole => None,
     };
     let members = server.membership_config.membership();
     let leads = server.state == ServerState::Leader && server.vote.committed;
@@ -357,7 +358,7 @@ pub(crate) fn answer(
     Ok(pb::RecallReply {
         node: server.id.0,
         votes: members.voter_ids().any(|id| id == server.id),
-        remembers: standing == Standing::Whole && epoch > 0 && !is_new,
+        remembers: status == VoterStatus::Whole && epoch > 0 && !is_new,
         epoch,
         led: led.as_ref().map(types::log_id_to_pb),
         last_log_id: data.last_log.max(owed).as_ref().map(types::log_id_to_pb),

@@ -2,7 +2,7 @@
 
 use super::groups::INLINE;
 use super::row::{
-    Beside::{Below, Bounds},
+    Constraint::{Below, Bounds},
     ONE_POOL, keys,
 };
 

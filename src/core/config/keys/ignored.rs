@@ -5,7 +5,7 @@ use super::topic_key;
 
 /// Why a known key is passed over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ignored {
+pub(crate) struct Ignored {
     /// The reason, as the end of "… is ignored: ".
     pub reason: &'static str,
     /// What to use in its place.
@@ -190,7 +190,7 @@ const CLIENT_KEYS: &[&str] = &[
 
 /// Why `name` has no meaning in a server's file, if it is a key that Kafka knows elsewhere.
 #[must_use]
-pub fn find(name: &str) -> Option<Ignored> {
+pub(crate) fn find(name: &str) -> Option<Ignored> {
     let fits = |row: &&Row| match row.0.strip_suffix('*') {
         Some(prefix) => name.starts_with(prefix),
         None => name == row.0,

@@ -1,7 +1,7 @@
 //! THE table of configuration keys, one file a subject. Everything else about configuration follows
-//! from its rows: defaults, checks, what may change while a node runs, what DescribeConfigs tells,
-//! `docs/config.md`. Names, types, defaults and bounds are Kafka 4.3.1's (`AbstractKafkaConfig`,
-//! `LogConfig`); keys of our own begin with `vltava.`.
+//! from its rows: defaults, checks, what may change while a node runs, what DescribeConfigs
+//! returns, `docs/config.md`. Names, types, defaults and bounds are Kafka 4.3.1's
+//! (`AbstractKafkaConfig`, `LogConfig`); keys of our own begin with `vltava.`.
 //!
 //! To add a key, write its row in the file of its subject, and use the field where it counts:
 //!
@@ -13,9 +13,9 @@
 //!
 //! The type has the default in brackets (none: Kafka's null); what else a row may say, the setters of
 //! `row` list. The value arrives as `config.logs.retention_check_interval_ms`. A row without `=>` has
-//! no field: who needs the value asks the layers for it by name. A key that nothing goes by says so
-//! with `unused`. One that may change while a node runs is read anew from the layers of each image,
-//! and `node/dynamic_test` wants to see its effect. Then write the page anew:
+//! no field: its user looks the value up in the layers by name. A key that nothing goes by says so
+//! with `unused`. One that may change while a node runs is reread from the layers of each image,
+//! and `node/dynamic_test` wants to see its effect. Then regenerate the page:
 //! `UPDATE=1 cargo test --test house config::`.
 //!
 //! A new subject is a file here, a line in [`SERVER`] and a field of `ServerConfig`.
@@ -26,7 +26,7 @@ mod echoed;
 pub mod group_coordinator;
 pub mod groups;
 pub mod http;
-pub mod ignored;
+pub(crate) mod ignored;
 mod inert;
 pub mod logging;
 pub mod logs;
@@ -34,7 +34,7 @@ pub mod network;
 pub mod node;
 pub mod policy;
 pub mod quorum;
-pub mod replication;
+pub(crate) mod replication;
 mod row;
 pub mod security;
 pub mod share_coordinator;
@@ -44,7 +44,8 @@ pub mod tier;
 pub mod topics;
 pub mod transactions;
 
-pub use row::{Beside, Key, Kind, Mode, Rule, Scope, Shape};
+pub(crate) use row::Constraint;
+pub use row::{Key, Kind, Mode, Rule, Scope, Shape};
 
 /// The keys of a server's file by subject, in the order of the documentation.
 pub(super) const SERVER: &[(&str, &[Key])] = &[
@@ -181,10 +182,12 @@ mod tests {
         for key in server_keys() {
             for rule in key.beside {
                 let others = match *rule {
-                    Beside::AtMost(name) | Beside::Below(name) | Beside::AtLeast(name) => {
+                    Constraint::AtMost(name)
+                    | Constraint::Below(name)
+                    | Constraint::AtLeast(name) => {
                         vec![name.to_owned()]
                     }
-                    Beside::Bounds => vec![key.bounds().0, key.bounds().1],
+                    Constraint::Bounds => vec![key.bounds().0, key.bounds().1],
                 };
                 for name in others {
                     let kind = server_key(&name).map(|key| key.kind);

@@ -1,6 +1,6 @@
 //! Followers, fetches and quotas.
 
-use super::row::{Beside::AtMost, keys};
+use super::row::{Constraint::AtMost, keys};
 
 // Why keys are `unused`.
 const PURGATORY: &str = "delayed requests are removed as soon as they complete";

@@ -83,7 +83,7 @@ pub enum Rule {
 
 /// What the number of a server's key must keep beside the numbers of others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Beside {
+pub enum Constraint {
     /// Not more than that key's.
     AtMost(&'static str),
     /// Less than that key's.
@@ -139,7 +139,7 @@ pub enum Mode {
 impl Mode {
     /// Whether it may change for all brokers at once.
     #[must_use]
-    pub const fn is_for_all(self) -> bool {
+    pub(crate) const fn is_for_all(self) -> bool {
         !matches!(self, Self::ReadOnly | Self::PerBroker)
     }
 }
@@ -158,7 +158,7 @@ pub struct Key {
     /// What the value must keep.
     pub rule: Rule,
     /// What it must keep beside others.
-    pub beside: &'static [Beside],
+    pub beside: &'static [Constraint],
     /// What kind of text it is.
     pub shape: Shape,
     /// Whether a node does not start without it.
@@ -176,7 +176,7 @@ pub struct Key {
     pub broker_key: Option<&'static str>,
     /// Why no part of this build goes by it: it is checked and shown, and changes nothing. Take
     /// this away when the part is built; where `mode` lets the key change, `node/dynamic_test` then
-    /// asks for a sight of its effect.
+    /// must observe its effect.
     pub unused: Option<&'static str>,
     /// Why a node does not start with another value than the default.
     pub refused: Option<&'static str>,
@@ -232,7 +232,7 @@ setters! {
     each_of(values: &'static [&'static str]) rule = Rule::EachOf(values);
     distinct() rule = Rule::Distinct;
     throttled() rule = Rule::Throttled;
-    beside(others: &'static [Beside]) beside = others;
+    beside(others: &'static [Constraint]) beside = others;
     path() shape = Shape::Path;
     paths() shape = Shape::Paths;
     name() shape = Shape::Name;
@@ -313,7 +313,7 @@ impl Key {
     }
 }
 
-/// Makes the table `KEYS` of the rows of one subject, and a struct of the values that rooms read.
+/// Makes the table `KEYS` of the rows of one subject, and a struct of the values that modules read.
 /// The first lines of `keys` show a row.
 macro_rules! keys {
     (

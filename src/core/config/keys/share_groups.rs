@@ -1,12 +1,12 @@
 //! Share groups (KIP-932): membership, then delivery.
 
 use super::row::{
-    Beside::{AtLeast, Below, Bounds},
+    Constraint::{AtLeast, Below, Bounds},
     keys,
 };
 
 keys! {
-    /// Membership of share groups (KIP-932). How records are delivered, `ShareGroupSettings` tells.
+    /// Membership of share groups (KIP-932). For record delivery, see `ShareGroupSettings`.
     pub struct ShareConfig;
 
     /// Session timeout, in milliseconds, of share groups.

@@ -1,7 +1,7 @@
 //! Streams groups (KIP-1071): Kafka Streams applications with `group.protocol=streams`.
 
 use super::row::{
-    Beside::{AtLeast, AtMost, Below, Bounds},
+    Constraint::{AtLeast, AtMost, Below, Bounds},
     keys,
 };
 

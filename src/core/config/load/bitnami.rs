@@ -302,9 +302,9 @@ impl Translation<'_> {
             }
             let is_own = protocol.has_sasl() || self.get(&own).is_some();
             let key = if is_own { own.as_str() } else { "ssl.client.auth" };
-            let asks = |g: &Given| g.name == key && !g.value.eq_ignore_ascii_case("none");
+            let requires_auth = |g: &Given| g.name == key && !g.value.eq_ignore_ascii_case("none");
             // Otherwise every public CA could issue a client certificate.
-            if self.added.iter().any(asks)
+            if self.added.iter().any(requires_auth)
                 && !has(["ssl.truststore.location", "ssl.truststore.certificates"])
             {
                 return Err(format!(

@@ -61,7 +61,7 @@ const QUORUM: [&str; 2] = ["controller.quorum.voters", "controller.quorum.bootst
 const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 /// The id that Apache's image gives a cluster.
 const APACHES_ID: &str = "5L6g3nShT-eMCtK--X86sw";
-/// The variable for the words that the storage tool is told besides.
+/// The variable for the storage tool's extra arguments.
 const FORMAT_WORDS: &str = "STORAGE_FORMAT_ARGS";
 /// The variable for the first controllers of a dynamic quorum.
 const FIRST_CONTROLLERS: &str = "KAFKA_INITIAL_CONTROLLERS";
@@ -381,7 +381,7 @@ pub struct Formatting {
     pub cluster_id: String,
     /// Whether nobody gave it.
     pub by_default: bool,
-    /// What the storage tool is told besides.
+    /// The storage tool's extra arguments.
     pub words: Vec<String>,
 }
 
@@ -407,8 +407,8 @@ pub fn formatting(
         let variable = sources.environment.iter().find(|(n, _)| n == name);
         variable.map(|(_, value)| value.trim()).filter(|value| !value.is_empty())
     };
-    if let Some(told) = set(FORMAT_WORDS) {
-        words.extend(told.split_whitespace().map(str::to_owned));
+    if let Some(given_words) = set(FORMAT_WORDS) {
+        words.extend(given_words.split_whitespace().map(str::to_owned));
     } else if let Some(controllers) = set(FIRST_CONTROLLERS) {
         words.push(format!("--initial-controllers={controllers}"));
     } else if config.roles.controller && config.voters.is_empty() {
@@ -484,7 +484,7 @@ pub fn explain(problem: &mut Problem) {
 }
 
 /// The variable that has a single node take Kafka's directories over at its start.
-pub const TAKEOVER: &str = "VLTAVA_TAKEOVER";
+pub(crate) const TAKEOVER: &str = "VLTAVA_TAKEOVER";
 
 /// Whether [`TAKEOVER`] is true.
 ///

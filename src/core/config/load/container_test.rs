@@ -46,8 +46,8 @@ fn variables_of_other_images_mean_what_they_meant_there() {
         let pairs: Vec<_> = variables.iter().map(|l| l.split_once('=').unwrap()).collect();
         let outcome = outcome(&pairs);
         for want in wants.iter().map(|l| &l[2..]) {
-            let refusal = want.strip_prefix("! ");
-            let (config, warnings, formatting) = match (&outcome, refusal) {
+            let rejection = want.strip_prefix("! ");
+            let (config, warnings, formatting) = match (&outcome, rejection) {
                 (Ok(outcome), None) => outcome,
                 (Err(e), Some(part)) if e.contains(part) && !e.contains('\n') => continue,
                 (outcome, _) => panic!("{name}: {want}: {:?}", outcome.as_ref().map(|o| &o.1)),

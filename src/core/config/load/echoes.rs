@@ -7,9 +7,9 @@ use crate::config::keys;
 
 /// By key. A value that may be a secret is not kept, and is empty here.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::config) struct Echoes(BTreeMap<String, String>);
+pub(in crate::config) struct UnknownKeys(BTreeMap<String, String>);
 
-impl Echoes {
+impl UnknownKeys {
     pub(super) fn of(given: &BTreeMap<&str, &str>) -> Self {
         let echo = |(name, value): (&&str, &&str)| {
             let value = match keys::typed_key(split_listener_prefix(name).1) {

@@ -260,11 +260,11 @@ mod tests {
 
     #[test]
     fn variables_of_kafkas_scripts_are_told_in_one_line() {
-        let told = |names: &[&str], file| {
+        let describe = |names: &[&str], file| {
             let set: Vec<_> = names.iter().map(|n| ((*n).to_owned(), "1".to_owned())).collect();
             without_effect(&set, file, false)
         };
-        let line = told(
+        let line = describe(
             &["JMX_PORT", "KAFKA_HEAP_OPTS", "KAFKA_CFG_NODE_ID", "KAFKA_PORT", "KAFKA_HOME"],
             false,
         );
@@ -277,7 +277,7 @@ mod tests {
                  on)"
             )
         );
-        assert!(told(&["LOG_DIR"], false).is_some());
-        assert_eq!(told(&["LOG_DIR", "KAFKA_SERVICE_HOST", "PATH"], true), None);
+        assert!(describe(&["LOG_DIR"], false).is_some());
+        assert_eq!(describe(&["LOG_DIR", "KAFKA_SERVICE_HOST", "PATH"], true), None);
     }
 }

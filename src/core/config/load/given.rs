@@ -58,7 +58,7 @@ pub fn client_properties(
     }
 }
 
-/// Reads sources, and keeps what is to be told of them.
+/// Reads sources, and keeps what is to be reported about them.
 #[derive(Default)]
 pub(super) struct Reader {
     pub(super) warnings: Vec<String>,
@@ -260,9 +260,10 @@ mod tests {
         let read = |text: &str| {
             client_properties(&Sources { path: "f", text, ..Sources::default() }).map(|(p, _)| p)
         };
-        let got = read("client.id='me'\nssl.key.password='x'\nrequest.timeout.ms=5 # s").unwrap();
+        let received =
+            read("client.id='me'\nssl.key.password='x'\nrequest.timeout.ms=5 # s").unwrap();
         let want = [("client.id", "me"), ("ssl.key.password", "'x'"), ("request.timeout.ms", "5")];
-        assert_eq!(got, want.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
+        assert_eq!(received, want.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
         let quoted = read("\"security.protocol\"=SSL").unwrap();
         assert_eq!(quoted["security.protocol"], "SSL");
     }
@@ -276,8 +277,8 @@ mod tests {
                 ..Sources::default()
             })
         };
-        let (got, _) = read(b"# f\xfcr\nclient.id=a # f\xfcr").unwrap();
-        assert_eq!(got["client.id"], "a");
+        let (actual, _) = read(b"# f\xfcr\nclient.id=a # f\xfcr").unwrap();
+        assert_eq!(actual["client.id"], "a");
         for (line, key) in [
             (&b"\nclient.id=Z\xfcrich"[..], "client.id"),
             (b"\nssl.key.password=a # f\xfcr", "ssl.key.password"),

@@ -11,7 +11,7 @@ use crate::config::keys::Shape;
 
 /// A value, and why it is not the text that was given.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Meant {
+pub(super) struct CorrectedValue {
     /// The value.
     pub(super) value: String,
     /// What was passed over or replaced; empty for a value that was taken literally.
@@ -72,11 +72,11 @@ fn without_comment(value: &str, shape: Shape) -> &str {
 ///
 /// # Errors
 /// The rule that the value breaks, with what helps.
-pub(super) fn meant(name: &str, raw: &str) -> Result<Meant, String> {
+pub(super) fn meant(name: &str, raw: &str) -> Result<CorrectedValue, String> {
     let shape = shape(name);
     let (typed, mut why) = (trim(raw), Vec::new());
     if shape == Shape::Literal {
-        return Ok(Meant { value: typed.to_owned(), why });
+        return Ok(CorrectedValue { value: typed.to_owned(), why });
     }
 
     let mut value = without_comment(typed, shape).to_owned();
@@ -100,7 +100,7 @@ pub(super) fn meant(name: &str, raw: &str) -> Result<Meant, String> {
         }
         Shape::Plain | Shape::Name | Shape::Literal => {}
     }
-    Ok(Meant { value, why })
+    Ok(CorrectedValue { value, why })
 }
 
 /// A warning for what looks like a comment in `super.users`. It is not removed: `#` is valid in a
@@ -148,7 +148,7 @@ fn has_other_separator(value: &str) -> bool {
     })
 }
 
-/// Refuses what is a path elsewhere: here it would silently become a folder of that name.
+/// Rejects what is a path elsewhere: here it would silently become a directory of that name.
 fn path(value: &str) -> Result<(), String> {
     let drive = matches!(value.as_bytes(), [d, b':', rest @ ..]
         if d.is_ascii_alphabetic() && matches!(rest.first(), None | Some(b'/' | b'\\')));
@@ -208,9 +208,9 @@ mod tests {
             ),
             ("broker.rack", "\"r 1\"", "r 1"),
         ] {
-            let got = meant(name, raw).unwrap();
-            assert_eq!(got.value, plain, "{name}={raw}");
-            assert!(!got.why.is_empty(), "{name}={raw}");
+            let actual = meant(name, raw).unwrap();
+            assert_eq!(actual.value, plain, "{name}={raw}");
+            assert!(!actual.why.is_empty(), "{name}={raw}");
         }
     }
 
@@ -229,7 +229,7 @@ mod tests {
             ("broker.rack", "机架：1"),
             ("client.id", "bob's"),
         ] {
-            let literal = Meant { value: raw.to_owned(), why: Vec::new() };
+            let literal = CorrectedValue { value: raw.to_owned(), why: Vec::new() };
             assert_eq!(meant(name, raw), Ok(literal), "{name}={raw}");
         }
         assert_eq!(value("num.partitions", " 3\u{1a} "), "3");
@@ -262,8 +262,8 @@ mod tests {
             ("file:///data", "not a URL"),
             ("\"/data", "unmatched quotation mark"),
         ] {
-            let got = meant("log.dirs", raw).unwrap_err();
-            assert!(got.contains(rule), "{raw}: {got}");
+            let actual = meant("log.dirs", raw).unwrap_err();
+            assert!(actual.contains(rule), "{raw}: {actual}");
         }
     }
 }

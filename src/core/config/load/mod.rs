@@ -22,7 +22,7 @@ mod unenforced;
 mod zookeeper;
 
 use container::Container;
-use echoes::Echoes;
+use echoes::UnknownKeys;
 use given::{Given, Reader};
 pub use providers::kubernetes;
 use providers::{Declared, Providers};
@@ -130,7 +130,7 @@ pub struct Setting {
 /// Settings by key: names of the table, or `listener.name.<listener>.<key>` with such a name.
 /// Every value keeps its key's type and rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Settings(BTreeMap<String, Setting>, Declared, Echoes);
+pub struct Settings(BTreeMap<String, Setting>, Declared, UnknownKeys);
 
 impl Settings {
     pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
@@ -143,7 +143,7 @@ impl Settings {
     }
 
     /// The keys that were given, but are not in the table.
-    pub(super) const fn echoes(&self) -> &Echoes {
+    pub(super) const fn echoes(&self) -> &UnknownKeys {
         &self.2
     }
 
@@ -244,7 +244,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
     let migration = sources.files.and_then(|files| zookeeper::migration(&known, files));
     loader.reader.problems.extend(migration.map(Problem::of_all));
     loader.reader.problems.extend(unenforced::problems(&known, sources));
-    loader.echoes = Echoes::of(&known);
+    loader.echoes = UnknownKeys::of(&known);
     loader.providers = Declared::new(&known, sources);
     match Providers::new(&known, sources) {
         Ok(providers) => given.into_iter().for_each(|g| loader.accept(g, &providers)),
@@ -307,7 +307,7 @@ struct Loader {
     reader: Reader,
     settings: BTreeMap<String, Setting>,
     providers: Declared,
-    echoes: Echoes,
+    echoes: UnknownKeys,
     /// Keys without a meaning here, with the line that says so.
     passed_by: BTreeMap<String, String>,
 }

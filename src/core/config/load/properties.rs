@@ -178,23 +178,23 @@ mod tests {
     #[test]
     fn separators_comments_and_line_numbers() {
         let text = "# c\n  ! c\n\na=1\nb : 2\r\nc   3\rd\n  e=\nf==x\n";
-        let got = pairs(text);
+        let actual = pairs(text);
         let want = [("a", "1", 4), ("b", "2", 5), ("c", "3", 6), ("d", "", 7), ("e", "", 8)];
-        for (g, w) in got.iter().zip(want) {
+        for (g, w) in actual.iter().zip(want) {
             assert_eq!((g.0.as_str(), g.1.as_str(), g.2), w);
         }
-        assert_eq!(got[5], ("f".into(), "=x".into(), 9));
+        assert_eq!(actual[5], ("f".into(), "=x".into(), 9));
     }
 
     #[test]
     fn continuations_and_escapes() {
         let text = "fruits  apple, \\\n    pear, \\\r\n # fig\nnext\\ key=a\\tb\\u00e9\\ud83d\\ude00\n\
                     path=C\\:\\\\tmp\\\\\nlast=x\\";
-        let got = pairs(text);
-        assert_eq!(got[0], ("fruits".into(), "apple, pear, # fig".into(), 1));
-        assert_eq!(got[1], ("next key".into(), "a\tbé😀".into(), 4));
-        assert_eq!(got[2], ("path".into(), "C:\\tmp\\".into(), 5));
-        assert_eq!(got[3], ("last".into(), "x".into(), 6));
+        let actual = pairs(text);
+        assert_eq!(actual[0], ("fruits".into(), "apple, pear, # fig".into(), 1));
+        assert_eq!(actual[1], ("next key".into(), "a\tbé😀".into(), 4));
+        assert_eq!(actual[2], ("path".into(), "C:\\tmp\\".into(), 5));
+        assert_eq!(actual[3], ("last".into(), "x".into(), 6));
     }
 
     #[test]
@@ -214,8 +214,8 @@ mod tests {
     proptest! {
         #[test]
         fn what_is_written_reads_back(key in "\\PC{1,12}", value in "(\\PC|[\n\r\t\\\\ ]){0,20}") {
-            let got = strict(&line(&key, &value)).unwrap();
-            prop_assert_eq!(got, vec![Entry { key, value, line: 1 }]);
+            let actual = strict(&line(&key, &value)).unwrap();
+            prop_assert_eq!(actual, vec![Entry { key, value, line: 1 }]);
         }
 
         #[test]

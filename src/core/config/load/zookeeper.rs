@@ -9,7 +9,7 @@ use crate::config::{SecurityProtocol, endpoint, value::split_list};
 /// The name of the controllers' listener, unless another is given.
 pub(super) const CONTROLLER: &str = "CONTROLLER";
 
-/// What to tell of such a file, with the lines to add; `None` if `given`, all keys with their
+/// The message for such a file, with the lines to add; `None` if `given`, all keys with their
 /// values, is no such file or no file at all.
 pub(super) fn advice(path: &str, given: &BTreeMap<&str, &str>) -> Option<String> {
     let mark = given.keys().find(|k| k.starts_with("zookeeper."));
@@ -175,13 +175,13 @@ pub(super) fn alone(given: &BTreeMap<&str, &str>) -> Vec<(&'static str, String)>
     out
 }
 
-/// The listeners that are advertised as `told`, bound on every interface.
-pub(super) fn anywhere(told: &str) -> Vec<String> {
+/// The `advertised` listeners, bound on every interface.
+pub(super) fn anywhere(advertised: &str) -> Vec<String> {
     let one = |listener: &String| {
         let (name, address) = listener.split_once("://")?;
         Some(format!("{name}://:{}", address.rsplit_once(':')?.1))
     };
-    split_list(told).iter().filter_map(one).collect()
+    split_list(advertised).iter().filter_map(one).collect()
 }
 
 #[cfg(test)]
@@ -194,10 +194,13 @@ mod tests {
             let sources = Sources { path: "server.properties", text, ..Sources::default() };
             ServerConfig::load(&sources).map(|(config, _)| config).map_err(|e| e.to_string())
         };
-        let told = load(text).unwrap_err();
-        assert!(told.starts_with("server.properties is a ZooKeeper-mode configuration"), "{told}");
-        let lines = told.lines().filter(|l| !l.contains(' ')).collect::<Vec<_>>().join("\n");
-        assert!(lines.starts_with("process.roles="), "{told}");
+        let error = load(text).unwrap_err();
+        assert!(
+            error.starts_with("server.properties is a ZooKeeper-mode configuration"),
+            "{error}"
+        );
+        let lines = error.lines().filter(|l| !l.contains(' ')).collect::<Vec<_>>().join("\n");
+        assert!(lines.starts_with("process.roles="), "{error}");
         load(&format!("{text}\n{lines}")).unwrap_or_else(|e| panic!("{lines}: {e}"))
     }
 

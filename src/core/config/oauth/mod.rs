@@ -1,10 +1,10 @@
-//! What a listener asks of OAUTHBEARER tokens (`BrokerJwtValidator`,
+//! What a listener requires of OAUTHBEARER tokens (`BrokerJwtValidator`,
 //! `OAuthBearerUnsecuredValidatorCallbackHandler`), and where clients get theirs. Uses `endpoint`, `jaas`,
 //! `layers`, `tls`.
 
 use std::time::Duration;
 
-use self::strimzi::{Options, StrimziTerms};
+use self::strimzi::{Options, StrimziConfig};
 use super::{
     endpoint::listener_prefix,
     jaas::{LoginModule, Secret},
@@ -43,7 +43,7 @@ fn has_scheme(url: &str, schemes: &[&str]) -> bool {
 pub struct TokenSource {
     /// `sasl.oauthbearer.token.endpoint.url`: a `file:` that has one, or who issues them.
     pub url: String,
-    /// Who asks there; `None` where a file is read.
+    /// The requesting client; `None` where a file is read.
     pub client: Option<TokenClient>,
     /// Whom to believe there: `ssl.*` options of the login module; without them the system's authorities.
     pub tls: Tls,
@@ -58,7 +58,7 @@ pub struct TokenClient {
     pub id: String,
     /// Its secret.
     pub secret: Secret,
-    /// What the token is to be good for, if that is asked for.
+    /// The token's scope, if one is requested.
     pub scope: Option<String>,
     /// `sasl.oauthbearer.header.urlencode`: whether id and secret are encoded as in a form, too.
     pub is_encoded: bool,
@@ -121,7 +121,7 @@ impl TokenSource {
 
 /// What makes a token good.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TokenTerms {
+pub struct TokenConfig {
     /// Where the keys are that sign tokens (`sasl.oauthbearer.jwks.endpoint.url`); `None`: they are
     /// introspected, or else nobody signs them and everybody may write one, which is for tests only.
     pub keys: Option<String>,
@@ -143,10 +143,10 @@ pub struct TokenTerms {
     /// Scopes that a token must have.
     pub required: Vec<String>,
     /// Set if the listener names Strimzi's validator, whose rules then apply in place of Kafka's.
-    pub strimzi: Option<StrimziTerms>,
+    pub strimzi: Option<StrimziConfig>,
 }
 
-impl TokenTerms {
+impl TokenConfig {
     /// Set if the provider validates each token.
     #[must_use]
     pub fn introspection(&self) -> Option<&strimzi::Introspection> {
@@ -160,13 +160,13 @@ impl TokenTerms {
 pub fn warnings(config: &ServerConfig) -> Vec<String> {
     let mut out = Vec::new();
     for listener in &config.listeners {
-        let Some(terms) = listener.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) else {
+        let Some(opts) = listener.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) else {
             continue;
         };
-        let Some(strimzi) = &terms.strimzi else { continue };
+        let Some(strimzi) = &opts.strimzi else { continue };
         let key = module_key(&listener.endpoint.name, Mechanism::OauthBearer);
 
-        if terms.audience.is_empty() {
+        if opts.audience.is_empty() {
             out.push(format!(
                 "{key}: the audience of tokens is not checked, so tokens for other services are \
                  accepted; set oauth.check.audience=true, and have the provider put \
@@ -174,7 +174,7 @@ pub fn warnings(config: &ServerConfig) -> Vec<String> {
             ));
         }
 
-        let lacks_type = terms.introspection().is_some_and(|terms| terms.token_type.is_none());
+        let lacks_type = opts.introspection().is_some_and(|opts| opts.token_type.is_none());
         if lacks_type && !strimzi.checks_token_type {
             out.push(format!(
                 "{key}: the type of tokens is not checked, so refresh tokens and ID tokens may be \
@@ -194,7 +194,7 @@ pub(super) fn read(
     name: &str,
     module: Option<&LoginModule>,
     layers: &Layers,
-) -> Result<TokenTerms, (String, String)> {
+) -> Result<TokenConfig, (String, String)> {
     let own = |key: &str| format!("{}oauthbearer.{key}", listener_prefix(name));
     let option = |name: &str| {
         let given = module.and_then(|module| module.options.get(name));
@@ -208,7 +208,7 @@ pub(super) fn read(
         Some(UNSIGNED) => {
             let skew = option("unsecuredValidatorAllowableClockSkewMs");
             let claim = |name: &str, default: &str| option(name).unwrap_or_else(|| default.into());
-            Ok(TokenTerms {
+            Ok(TokenConfig {
                 keys: None,
                 tls,
                 refresh: Duration::ZERO,
@@ -244,7 +244,7 @@ fn signed(
     own: &dyn Fn(&str) -> String,
     tls: Tls,
     layers: &Layers,
-) -> Result<TokenTerms, (String, String)> {
+) -> Result<TokenConfig, (String, String)> {
     let url = own("sasl.oauthbearer.jwks.endpoint.url");
     let keys: Option<String> = layers.get(&url);
     let keys = keys.filter(|url| has_scheme(url, &["file:", "http:", "https:"]));
@@ -279,7 +279,7 @@ fn signed(
     )?;
     let seconds: i32 = layers.get(&own("sasl.oauthbearer.clock.skew.seconds"));
     let refresh: i64 = layers.get(&own("sasl.oauthbearer.jwks.endpoint.refresh.ms"));
-    Ok(TokenTerms {
+    Ok(TokenConfig {
         keys: Some(keys),
         tls,
         refresh: Duration::from_millis(u64::try_from(refresh).unwrap_or(0)),

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{TokenClient, TokenSource, TokenTerms, has_scheme};
+use super::{TokenClient, TokenConfig, TokenSource, has_scheme};
 use crate::config::{
     jaas::{self, LoginModule, Secret},
     load::java,
@@ -36,7 +36,7 @@ const OTHER_GRANTS: [&str; 5] = [
 
 /// The rules in which Strimzi's validator differs from Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StrimziTerms {
+pub struct StrimziConfig {
     /// The claims that can give the user name, in order of preference.
     pub usernames: Vec<UsernameClaim>,
     /// `oauth.check.access.token.type`: the claim `typ` or `token_type` must be `Bearer`.
@@ -173,7 +173,7 @@ impl Options {
     }
 
     /// The validator's configuration. `waived` is `vltava.security.waived.settings`.
-    pub(super) fn validator(&self, waived: &[String]) -> Result<TokenTerms, String> {
+    pub(super) fn validator(&self, waived: &[String]) -> Result<TokenConfig, String> {
         let introspection = self.introspection()?;
         // Options that decide who gets in and would not apply, with the reason.
         let unenforced = [
@@ -209,7 +209,7 @@ impl Options {
                 refresh.as_secs()
             ));
         }
-        let strimzi = StrimziTerms {
+        let strimzi = StrimziConfig {
             usernames: self.usernames()?,
             checks_token_type: self.checks_token_type(introspection.as_ref())?,
             ignores_key_use: self.flag("oauth.jwks.ignore.key.use", false)?,
@@ -217,7 +217,7 @@ impl Options {
             jwks_credential: self.jwks_credential(),
             introspection,
         };
-        Ok(TokenTerms {
+        Ok(TokenConfig {
             keys,
             tls: self.tls()?,
             refresh,
@@ -238,7 +238,7 @@ impl Options {
         let is_on = self.flag("oauth.check.access.token.type", default)?;
 
         // `oauth.valid.token.type` is the same check for a provider with another name for the type.
-        let named = introspection.and_then(|terms| terms.token_type.as_deref());
+        let named = introspection.and_then(|opts| opts.token_type.as_deref());
         Ok(is_on && named.is_none_or(|name| name == "Bearer"))
     }
 

@@ -240,7 +240,7 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Any text ends in rules or an error, and rules give any name an answer.
+        /// Any text ends in rules or an error, and rules give any name a result.
         #[test]
         fn any_text_is_rules_or_an_error(
             pattern in "[a-zA-Z=,.*()$^\\\\/|?+]{0,12}", put in "[a-z$0-9\\\\/]{0,8}", name in ".{0,20}",
@@ -264,8 +264,8 @@ mod tests {
             ("RULE:CN=.*/$1/", "has no group 1"),
             ("RULE:CN=.*/a$/", "a group number"),
         ] {
-            let told = PrincipalRules::parse(text).unwrap_err();
-            assert!(told.contains(why), "{text}: {told}");
+            let error = PrincipalRules::parse(text).unwrap_err();
+            assert!(error.contains(why), "{text}: {error}");
         }
     }
 }

@@ -10,8 +10,8 @@ use crate::{
         ports::{Fs, OpenMode},
     },
     log::{
-        CleanError, CleanStats, CleanTerms, Cleaning, FileCache, Log, LogConfig, LogDir, Origin,
-        Recovery, SLOT_BYTES, Ward,
+        CleanError, CleanOptions, CleanStats, Cleaning, FileCache, Log, LogAccess, LogConfig,
+        LogDir, Origin, Recovery, SLOT_BYTES,
         fixture::{at, dir, new_log, open, read_all, remove_all, sim, small},
     },
     record::{
@@ -26,9 +26,9 @@ use crate::{
 const DAY: i64 = 86_400_000;
 
 /// A log and its lock.
-struct Held(RefCell<Log>);
+struct LockedLog(RefCell<Log>);
 
-impl Ward for Held {
+impl LogAccess for LockedLog {
     fn with<R>(&self, f: impl FnOnce(&mut Log) -> R) -> R {
         f(&mut self.0.borrow_mut())
     }
@@ -94,8 +94,8 @@ pub(super) fn roll(log: &mut Log, ms: i64) {
     log.roll(end, at(ms)).unwrap();
 }
 
-pub(in crate::log) fn terms(ms: i64) -> CleanTerms {
-    CleanTerms {
+pub(in crate::log) fn opts(ms: i64) -> CleanOptions {
+    CleanOptions {
         map_bytes: 1 << 20,
         map_load: 0.9,
         buffer_bytes: 4096,
@@ -105,15 +105,18 @@ pub(in crate::log) fn terms(ms: i64) -> CleanTerms {
 }
 
 /// One cleaning, if there is something to clean.
-fn try_clean(held: &Held, terms: CleanTerms) -> Option<Result<(Offset, CleanStats), CleanError>> {
+fn try_clean(
+    held: &LockedLog,
+    opts: CleanOptions,
+) -> Option<Result<(Offset, CleanStats), CleanError>> {
     let work = {
         let mut log = held.0.borrow_mut();
         let high_watermark = log.log_end_offset();
-        let dirt = log.dirt(high_watermark, terms.now).unwrap()?;
-        log.begin_cleaning(dirt)
+        let dirty_range = log.dirty_range(high_watermark, opts.now).unwrap()?;
+        log.begin_cleaning(dirty_range)
     };
     let mut pace = |_| true;
-    let mut cleaning = Cleaning::new(held, &work, terms, &mut pace);
+    let mut cleaning = Cleaning::new(held, &work, opts, &mut pace);
     let done = cleaning.index().and_then(|()| cleaning.rewrite());
     let stats = cleaning.stats();
     held.0.borrow_mut().end_cleaning(&work, done.as_ref().ok().copied());
@@ -121,9 +124,9 @@ fn try_clean(held: &Held, terms: CleanTerms) -> Option<Result<(Offset, CleanStat
 }
 
 /// One cleaning of `log`.
-pub(in crate::log) fn clean(log: Log, terms: CleanTerms) -> (Log, Option<CleanStats>) {
-    let held = Held(RefCell::new(log));
-    let done = try_clean(&held, terms).map(|done| done.unwrap().1);
+pub(in crate::log) fn clean(log: Log, opts: CleanOptions) -> (Log, Option<CleanStats>) {
+    let held = LockedLog(RefCell::new(log));
+    let done = try_clean(&held, opts).map(|done| done.unwrap().1);
     (held.0.into_inner(), done)
 }
 
@@ -165,7 +168,7 @@ fn the_newest_record_of_every_key_stays_at_its_offset() {
             let (before, size, end) = (rows(&mut log), log.size(), log.log_end_offset());
             let bound = log.active_base(at(ms)).unwrap();
             let stats;
-            (log, stats) = clean(log, terms(ms));
+            (log, stats) = clean(log, opts(ms));
             let stats = stats.unwrap();
             assert!(log.size() < size && stats.segments_after <= stats.segments_before);
             assert_eq!((log.log_end_offset(), log.first_dirty()), (end, Some(bound)));
@@ -176,7 +179,7 @@ fn the_newest_record_of_every_key_stays_at_its_offset() {
             assert_eq!(below(&after), keys.len(), "one record a key");
             assert!(after.iter().all(|r| before.contains(r)));
             check_lookups(&mut log, &after);
-            let (again, stats) = clean(log, terms(ms));
+            let (again, stats) = clean(log, opts(ms));
             log = again;
             assert!(stats.is_none_or(|s| s.bytes_after == s.bytes_before), "nothing is dirty");
         }
@@ -205,9 +208,9 @@ fn the_newest_record_of_every_key_stays_at_its_offset() {
 fn check_lookups(log: &mut Log, rows: &[Row]) {
     let end = log.log_end_offset();
     for offset in 0..end {
-        let got = log.read(offset, end, 1, true, at(0)).unwrap();
+        let received = log.read(offset, end, 1, true, at(0)).unwrap();
         let next = rows.iter().find(|r| r.0 >= offset).map_or(end, |r| r.0);
-        assert!(got.bytes > 0 && got.base_offset <= next, "at {offset}");
+        assert!(received.bytes > 0 && received.base_offset <= next, "at {offset}");
     }
     for row in rows {
         let found = log.batch_for_timestamp(row.1, at(0)).unwrap().unwrap();
@@ -223,18 +226,18 @@ fn tombstones_go_once_their_horizon_has_passed() {
     put(&mut log, one("a", None, 20), 20);
     put(&mut log, one("b", Some(b"2"), 30), 30);
     roll(&mut log, 30);
-    let (mut log, _) = clean(log, terms(1000));
+    let (mut log, _) = clean(log, opts(1000));
     let keys = |log: &mut Log| rows(log).into_iter().map(|r| (r.2[0], r.1)).collect::<Vec<_>>();
     assert_eq!(keys(&mut log), [(b'a', 20), (b'b', 30)]);
     // The first batch stays as the header of its epoch.
     assert_eq!(headers(&mut log)[1].delete_horizon_ms(), Some(1000 + DAY));
     put(&mut log, one("c", Some(b"3"), 40), 40);
     roll(&mut log, 40);
-    let (mut log, _) = clean(log, terms(999 + DAY));
+    let (mut log, _) = clean(log, opts(999 + DAY));
     assert_eq!(keys(&mut log), [(b'a', 20), (b'b', 30), (b'c', 40)]);
     put(&mut log, one("c", Some(b"4"), 50), 50);
     roll(&mut log, 50);
-    let (mut log, _) = clean(log, terms(1000 + DAY));
+    let (mut log, _) = clean(log, opts(1000 + DAY));
     assert_eq!(keys(&mut log), [(b'b', 30), (b'c', 50)]);
     assert_eq!(log.log_start_offset(), 0);
 }
@@ -265,7 +268,7 @@ fn aborted_records_go_and_markers_follow_when_nothing_hangs_on_them() {
     let keys = |log: &mut Log| rows(log).into_iter().map(|r| (r.0, r.2)).collect::<Vec<_>>();
     let aborted = |log: &mut Log| log.aborted_transactions(true, 0, 99, at(0)).unwrap().len();
     let markers = |log: &mut Log| headers(log).iter().filter(|h| h.is_control()).count();
-    let (mut log, _) = clean(log, terms(1000));
+    let (mut log, _) = clean(log, opts(1000));
     assert_eq!(keys(&mut log), [(0, b"a".to_vec()), (2, b"b".to_vec())]);
     // The last batch of producer 7 stays as a header, and with it marker and index.
     let left: Vec<_> = headers(&mut log).iter().map(|h| (h.base_offset, h.records_count)).collect();
@@ -276,19 +279,19 @@ fn aborted_records_go_and_markers_follow_when_nothing_hangs_on_them() {
     end_txn(&mut log, 7, true, 11);
     put(&mut log, one("b", Some(b"new"), 12), 12);
     roll(&mut log, 12);
-    let (mut log, _) = clean(log, terms(2000));
+    let (mut log, _) = clean(log, opts(2000));
     let heads = headers(&mut log);
     let old: Vec<_> = heads.iter().filter(|h| h.base_offset < 6).map(|h| h.base_offset).collect();
     assert_eq!(old, [0, 2, 4, 5], "the header goes; 8 is remembered by one of its own");
     put(&mut log, one("e", Some(b"1"), 20), 20);
     roll(&mut log, 20);
-    let (mut log, _) = clean(log, terms(3000));
+    let (mut log, _) = clean(log, opts(3000));
     let marker = headers(&mut log).into_iter().find(|h| h.base_offset == 4).unwrap();
     assert_eq!(marker.delete_horizon_ms(), Some(3000 + DAY), "nothing of it was met");
     assert_eq!(aborted(&mut log), 0);
     put(&mut log, one("e", Some(b"2"), 30), 30);
     roll(&mut log, 30);
-    let (mut log, _) = clean(log, terms(3000 + DAY));
+    let (mut log, _) = clean(log, opts(3000 + DAY));
     assert!(headers(&mut log).iter().all(|h| h.base_offset != 4));
     // Sequences survive a start without snapshots.
     let entries = |log: &mut Log| -> Vec<_> {
@@ -311,7 +314,7 @@ fn open_transactions_young_records_and_the_high_watermark_bound_it() {
     roll(&mut log, 0);
     put(&mut log, one("c", Some(b"1"), 300), 300);
     roll(&mut log, 0);
-    let upto = |log: &mut Log, mark, ms| log.dirt(mark, at(ms)).unwrap().map(|d| d.upto);
+    let upto = |log: &mut Log, mark, ms| log.dirty_range(mark, at(ms)).unwrap().map(|d| d.upto);
     assert_eq!(upto(&mut log, 3, 0), Some(1));
     assert_eq!(upto(&mut log, 0, 0), None);
     end_txn(&mut log, 7, true, 301);
@@ -339,7 +342,7 @@ fn a_small_map_cleans_in_several_rounds() {
     updates(&mut log, &mut seeded, 80, &mut ms);
     roll(&mut log, ms);
     let (want, end) = (newest(&rows(&mut log)), log.log_end_offset());
-    let small_map = CleanTerms { map_bytes: 12 * SLOT_BYTES, ..terms(ms) };
+    let small_map = CleanOptions { map_bytes: 12 * SLOT_BYTES, ..opts(ms) };
     let mut rounds = 0;
     while log.first_dirty() != Some(end) {
         (log, _) = clean(log, small_map);
@@ -354,8 +357,8 @@ fn a_small_map_cleans_in_several_rounds() {
     }
     put(&mut log, batch, ms);
     roll(&mut log, ms);
-    let got = try_clean(&Held(RefCell::new(log)), small_map).unwrap();
-    assert!(matches!(got, Err(CleanError::Damaged { .. })), "{got:?}");
+    let actual = try_clean(&LockedLog(RefCell::new(log)), small_map).unwrap();
+    assert!(matches!(actual, Err(CleanError::Damaged { .. })), "{actual:?}");
 }
 
 #[test]
@@ -368,7 +371,7 @@ fn a_low_load_factor_leaves_room_for_the_keys_that_there_are() {
     }
     put(&mut log, batch, 1);
     roll(&mut log, 2);
-    let (mut log, stats) = clean(log, CleanTerms { map_load: 0.1, ..terms(3) });
+    let (mut log, stats) = clean(log, CleanOptions { map_load: 0.1, ..opts(3) });
     assert_eq!((stats.unwrap().records_after, rows(&mut log).len()), (200, 200));
 }
 
@@ -381,11 +384,11 @@ fn damage_ends_the_cleaning_and_the_log_goes_on() {
     let path = Path::new("/data/t-0/00000000000000000000.log");
     let file = fs.open(path, OpenMode::ReadWrite).unwrap();
     file.write_all_at(&[b"\xff\xff"], 70).unwrap();
-    let held = Held(RefCell::new(log));
-    let got = try_clean(&held, terms(ms)).unwrap();
+    let held = LockedLog(RefCell::new(log));
+    let actual = try_clean(&held, opts(ms)).unwrap();
     let mut log = held.0.into_inner();
     assert_eq!(log.corruption()[0].from, 0);
-    assert_eq!(got.unwrap_err().to_string(), log.corruption()[0].to_string());
+    assert_eq!(actual.unwrap_err().to_string(), log.corruption()[0].to_string());
     put(&mut log, one("a", Some(b"1"), ms), ms);
     assert!(log.dir().offline_reason().is_none() && !log.is_cleaning());
     assert!(names(&fs).iter().all(|n| !n.ends_with(".cleaned")));
@@ -398,17 +401,20 @@ fn a_full_disk_ends_it_without_a_trace() {
     updates(&mut log, &mut seeded, 30, &mut ms);
     roll(&mut log, ms);
     let want = rows(&mut log);
-    let mut held = Held(RefCell::new(log));
+    let mut held = LockedLog(RefCell::new(log));
     for room in [0, 1, 500, 1200] {
         fs.set_room(Some(room));
-        let got = try_clean(&held, terms(ms)).unwrap();
-        assert!(matches!(&got, Err(CleanError::Log(e)) if e.is_retriable()), "{room}: {got:?}");
+        let actual = try_clean(&held, opts(ms)).unwrap();
+        assert!(
+            matches!(&actual, Err(CleanError::Log(e)) if e.is_retriable()),
+            "{room}: {actual:?}"
+        );
         fs.free_disk();
         assert!(names(&fs).iter().all(|n| !n.ends_with(".cleaned") && !n.ends_with(".swap")));
         let found = rows(held.0.get_mut());
         assert_eq!(newest(&found), newest(&want));
     }
-    assert!(try_clean(&held, terms(ms)).unwrap().is_ok());
+    assert!(try_clean(&held, opts(ms)).unwrap().is_ok());
 }
 
 #[test]
@@ -437,9 +443,9 @@ fn what_takes_segments_away_aborts_it() {
             let mut log = new_log(&fs, &compacting());
             updates(&mut log, &mut seeded, 60, &mut ms);
             roll(&mut log, ms);
-            let dirt = log.dirt(log.log_end_offset(), at(ms)).unwrap().unwrap();
-            let work = log.begin_cleaning(dirt);
-            let held = Held(RefCell::new(log));
+            let dirty_range = log.dirty_range(log.log_end_offset(), at(ms)).unwrap().unwrap();
+            let work = log.begin_cleaning(dirty_range);
+            let held = LockedLog(RefCell::new(log));
             let (mut left, mut struck) = (calls, false);
             let mut pace = |_| {
                 if left == 0 {
@@ -449,7 +455,7 @@ fn what_takes_segments_away_aborts_it() {
                 left -= 1;
                 true
             };
-            let mut cleaning = Cleaning::new(&held, &work, terms(ms), &mut pace);
+            let mut cleaning = Cleaning::new(&held, &work, opts(ms), &mut pace);
             let done = cleaning.index().and_then(|()| cleaning.rewrite());
             if !struck {
                 assert!(done.is_ok());
@@ -481,7 +487,7 @@ fn readers_keep_what_they_found() {
     let slice = &held.slices[0];
     let mut before = vec![0; slice.len];
     slice.file.read_exact_at(&mut before, slice.pos).unwrap();
-    let (log, _) = clean(log, terms(ms));
+    let (log, _) = clean(log, opts(ms));
     remove_all(log.dir(), at(ms + 60_000));
     assert!(names(&fs).iter().all(|n| !n.ends_with(".deleted")));
     let mut after = vec![0; slice.len];
@@ -518,7 +524,7 @@ fn a_crash_at_any_step_loses_nothing() {
         assert_eq!(aborted, 1);
         steps += 1;
         fs.keep_after(steps);
-        let (log, stats) = clean(log, terms(ms));
+        let (log, stats) = clean(log, opts(ms));
         assert!(stats.unwrap().bytes_after > 0);
         drop(log);
         let Some(killed) = fs.kept() else { break };
@@ -540,7 +546,7 @@ fn a_crash_at_any_step_loses_nothing() {
                 let first = heads.iter().any(|h| h.producer_id == 7 && !h.is_control());
                 assert_eq!(left_aborted, usize::from(first), "{name}");
                 put(&mut log, one("after", Some(b"1"), ms), ms);
-                let (mut log, _) = clean(log, terms(ms));
+                let (mut log, _) = clean(log, opts(ms));
                 assert_eq!(log.log_end_offset(), end + 1, "{name}");
                 assert!(newest(&rows(&mut log)).contains_key(&b"after"[..]));
                 let litter = |n: &String| n.ends_with(".cleaned") || n.ends_with(".swap");
@@ -579,7 +585,7 @@ mod on_disk {
             if round % 10 == 9 {
                 let (before, size) = (newest(&rows(&mut log)), log.size());
                 let stats;
-                (log, stats) = clean(log, terms(ms));
+                (log, stats) = clean(log, opts(ms));
                 assert!(stats.is_some() && log.size() < size / 2);
                 let after = newest(&rows(&mut log));
                 assert!(before.keys().all(|k| after.contains_key(k)));

@@ -1,6 +1,6 @@
 //! Batches without records: replicas get all of them, consumers only one that nothing follows.
 
-use super::clean_test::{clean, compacting, terms};
+use super::clean_test::{clean, compacting, opts};
 use crate::{
     base::Offset,
     log::{
@@ -24,7 +24,7 @@ fn cleaned(keys: &str) -> Log {
         let header = BatchHeader::read(&bytes).unwrap();
         log.append_leader(&bytes, &header, 1, Origin::Client(None), at(1)).unwrap();
     }
-    clean(log, terms(1)).0
+    clean(log, opts(1)).0
 }
 
 /// The responses of a consumer that reads up to `upper`: base offset and records of each batch.

@@ -30,7 +30,7 @@ impl OffsetMap {
     }
 
     /// Remembers that `key` was seen at `offset`, above all offsets before. False if there is no
-    /// room for a new key.
+    /// space for a new key.
     pub(super) fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let (at, hash) = self.find(key);
         let Some(slot) = self.slots.get_mut(at) else { return false };

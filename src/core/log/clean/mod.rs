@@ -1,9 +1,9 @@
 //! Cleaning: a compacted log loses the records that newer ones of their keys replace
 //! (`Cleaner.java`).
 //!
-//! `plan` tells how dirty a log is and what is cleaned together, `pass` does it: it remembers keys in
-//! a `map`, follows transactions by `txns`, and has `write` make the new segments. What a log has to
-//! do with it is in `log/clean`.
+//! `plan` computes how dirty a log is and what is cleaned together, `pass` does it: it remembers
+//! keys in a `map`, follows transactions by `txns`, and has `write` make the new segments. What a
+//! log has to do with it is in `log/clean`.
 //!
 //! Does not know threads, nor which log is next: `replica` does.
 //!

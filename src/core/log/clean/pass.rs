@@ -1,5 +1,5 @@
 //! The cleaning of one log (`Cleaner.java`): first the keys of the dirty part are remembered with
-//! their newest offsets, then every segment up to there is written anew without what those replace.
+//! their newest offsets, then every segment up to there is rewritten without what those replace.
 //! Synchronous and long: for a thread of its own, which says through `pace` how fast it may go on
 //! and when it is to end. The log is locked for moments only.
 //!
@@ -32,14 +32,14 @@ use crate::{
 };
 
 /// How a cleaning gets at its log, for moments: under the lock of whoever owns it.
-pub trait Ward {
+pub trait LogAccess {
     /// Lets `f` use the log.
     fn with<R>(&self, f: impl FnOnce(&mut Log) -> R) -> R;
 }
 
 /// What a cleaning may use.
 #[derive(Debug, Clone, Copy)]
-pub struct CleanTerms {
+pub struct CleanOptions {
     /// Bytes for the keys (`log.cleaner.dedupe.buffer.size` of one thread).
     pub map_bytes: usize,
     /// The part of them that may be in use (`log.cleaner.io.buffer.load.factor`).
@@ -113,10 +113,10 @@ struct Group<'a> {
 
 /// A cleaning under way.
 pub struct Cleaning<'a, W> {
-    ward: &'a W,
+    access: &'a W,
     work: &'a Assignment,
-    terms: CleanTerms,
-    /// Told how many bytes were read or written; false ends the cleaning.
+    opts: CleanOptions,
+    /// Called with the bytes read or written; false ends the cleaning.
     pace: &'a mut dyn FnMut(u64) -> bool,
     retainer: Retainer,
     newest: Option<Newest>,
@@ -130,16 +130,16 @@ impl<W> std::fmt::Debug for Cleaning<'_, W> {
     }
 }
 
-impl<'a, W: Ward> Cleaning<'a, W> {
-    /// The cleaning of `work` on the log of `ward`.
+impl<'a, W: LogAccess> Cleaning<'a, W> {
+    /// The cleaning of `work` on the log of `access`.
     pub fn new(
-        ward: &'a W,
+        access: &'a W,
         work: &'a Assignment,
-        terms: CleanTerms,
+        opts: CleanOptions,
         pace: &'a mut dyn FnMut(u64) -> bool,
     ) -> Self {
         let (retainer, stats) = (Retainer::default(), CleanStats::default());
-        Self { ward, work, terms, pace, retainer, newest: None, unpaced: 0, stats }
+        Self { access, work, opts, pace, retainer, newest: None, unpaced: 0, stats }
     }
 
     /// What was done so far.
@@ -160,9 +160,9 @@ impl<'a, W: Ward> Cleaning<'a, W> {
     /// A record is removed because a newer one exists, and recovery takes offsets that are missing
     /// in the cleaned part for compacted. Both are wrong if a power cut can still take that part.
     fn sync_sources(&self) -> Result<(), CleanError> {
-        let ticket = self.ward.with(|log| match self.work.is_aborted() {
+        let ticket = self.access.with(|log| match self.work.is_aborted() {
             true => Ok(None),
-            false => log.flush_ticket_below(self.work.dirt.upto),
+            false => log.flush_ticket_below(self.work.dirty_range.upto),
         });
         ticket?.map(|ticket| ticket.sync()).transpose()?;
         Ok(())
@@ -171,17 +171,17 @@ impl<'a, W: Ward> Cleaning<'a, W> {
     fn index_all(&mut self) -> Result<(), CleanError> {
         self.sync_sources()?;
 
-        let (from, upto) = (self.work.dirt.first_dirty, self.work.dirt.upto);
+        let (from, upto) = (self.work.dirty_range.first_dirty, self.work.dirty_range.upto);
         // Twice as many slots as there can be keys keep searches short.
         let keys = usize::try_from(upto - from).unwrap_or(0);
-        // A low load factor must not leave less room than that: memory that nobody asked for is
+        // A low load factor must not leave less space than that: memory that nobody requested is
         // not short.
-        let least = (keys as f64 / self.terms.map_load) as usize;
+        let least = (keys as f64 / self.opts.map_load) as usize;
         let wanted = keys.saturating_mul(2).max(least.saturating_add(1));
-        let slots = (self.terms.map_bytes / SLOT_BYTES).min(wanted.max(64));
-        let mut map = OffsetMap::new(slots, self.terms.map_load, self.terms.secret);
+        let slots = (self.opts.map_bytes / SLOT_BYTES).min(wanted.max(64));
+        let mut map = OffsetMap::new(slots, self.opts.map_load, self.opts.secret);
         let mut txns = TxnWalk::default();
-        txns.expect(self.ward.with(|log| log.aborted_between(true, from, upto))?);
+        txns.expect(self.access.with(|log| log.aborted_between(true, from, upto))?);
         let pieces = &self.work.pieces;
         let mut end = from;
         for (at, piece) in pieces.iter().enumerate() {
@@ -216,7 +216,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         txns: &mut TxnWalk,
         end: &mut Offset,
     ) -> Result<bool, CleanError> {
-        let from = self.work.dirt.first_dirty;
+        let from = self.work.dirty_range.first_dirty;
         let mut walk = self.open(piece, from)?;
         while let Some((pos, h)) = self.step(piece, &mut walk)? {
             self.stats.indexed_bytes += h.size as u64;
@@ -226,7 +226,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
             } else if (!txns.on_batch(&h) || mutant(Mutant::CompactionCountsAborted))
                 && h.last_offset() >= from
             {
-                let limit = Rules::STORED_INFLATED_BYTES_MAX;
+                let limit = Rules::STORED_DECOMPRESSED_BYTES_MAX;
                 let room = self.retainer.walk(&h, batch, limit, |record| {
                     let offset = h.base_offset + i64::from(record.offset_delta);
                     record.key.is_none_or(|key| offset < from || map.put(key, offset))
@@ -240,7 +240,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         Ok(true)
     }
 
-    /// Writes the segments anew that hold what was indexed or lies before it, and gives the offset
+    /// Rewrites the segments that hold what was indexed or lies before it, and gives the offset
     /// up to which the log is clean then.
     ///
     /// # Errors
@@ -257,17 +257,17 @@ impl<'a, W: Ward> Cleaning<'a, W> {
 
     fn rewrite_all(&mut self) -> Result<Offset, CleanError> {
         let work = self.work;
-        let end = self.newest.as_ref().map_or(work.dirt.first_dirty, |n| n.end);
+        let end = self.newest.as_ref().map_or(work.dirty_range.first_dirty, |n| n.end);
         let count = work.pieces.partition_point(|p| p.base < end);
         let pieces = work.pieces.get(..count).unwrap_or_default();
         let mut txns = TxnWalk::default();
-        for range in plan::group(pieces, &work.config, work.dirt.upto) {
+        for range in plan::group(pieces, &work.config, work.dirty_range.upto) {
             let Some(sources) = pieces.get(range) else { continue };
             let Some(first) = sources.first() else { continue };
             let done = self.rewrite_group(sources, &mut txns);
             if done.is_err() {
                 // Half a segment is of no use to anybody.
-                self.ward.with(|log| log.discard_cleaned(first.base))?;
+                self.access.with(|log| log.discard_cleaned(first.base))?;
             }
             done?;
         }
@@ -277,9 +277,9 @@ impl<'a, W: Ward> Cleaning<'a, W> {
     fn rewrite_group(&mut self, sources: &[Piece], txns: &mut TxnWalk) -> Result<(), CleanError> {
         let Some(first) = sources.first() else { return Ok(()) };
         let interval = self.work.config.index_interval_bytes;
-        let writer = Writer::new(first.base, interval, self.terms.buffer_bytes);
+        let writer = Writer::new(first.base, interval, self.opts.buffer_bytes);
         let (last_records, epoch_boundaries) =
-            self.ward.with(|log| (log.last_records(), log.epoch_boundaries()));
+            self.access.with(|log| (log.last_records(), log.epoch_boundaries()));
         let mut group = Group { sources, last_records, epoch_boundaries, writer };
         if sources.len() > 1 {
             self.begin(&mut group, None)?;
@@ -287,8 +287,8 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         let last = sources.iter().rposition(|p| p.size > 0);
         for (at, piece) in sources.iter().enumerate() {
             let upper = sources.get(at + 1).map_or(Offset::MAX, |p| p.base);
-            let upper = upper.min(self.work.dirt.upto);
-            txns.expect(self.ward.with(|log| log.aborted_between(true, piece.base, upper))?);
+            let upper = upper.min(self.work.dirty_range.upto);
+            txns.expect(self.access.with(|log| log.aborted_between(true, piece.base, upper))?);
             self.rewrite_segment(piece, Some(at) == last, txns, &mut group)?;
         }
         self.stats.segments_before += sources.len();
@@ -342,7 +342,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         Ok(())
     }
 
-    /// What becomes of a batch, as far as its header and the transactions tell.
+    /// What becomes of a batch, as far as its header and the transactions show.
     fn judge(
         &mut self,
         h: &BatchHeader,
@@ -360,7 +360,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
             }
             marker
                 && !self.work.holds_tombstones
-                && h.delete_horizon_ms().is_some_and(|at| at <= self.terms.now.wall_ms)
+                && h.delete_horizon_ms().is_some_and(|at| at <= self.opts.now.wall_ms)
         } else {
             txns.on_batch(h)
         };
@@ -370,7 +370,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
                 Some(LastRecord::Epoch(epoch)) => h.is_control() && h.producer_epoch == *epoch,
                 None => false,
             };
-        // A follower learns from the batches where an epoch began. Told too late a beginning, it would
+        // A follower learns from the batches where an epoch began. Given too late a start, it would
         // one day, as a leader, leave another's diverging records in place. A full ISR does not rule
         // those out: a former replica can be assigned again with its old log.
         let begins_epoch = group.epoch_boundaries.binary_search(&h.base_offset).is_ok();
@@ -405,7 +405,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         group: &mut Group<'_>,
     ) -> Result<Verdict, CleanError> {
         let Some(newest) = &self.newest else { return Ok(Verdict::Copy) };
-        let now_ms = self.terms.now.wall_ms;
+        let now_ms = self.opts.now.wall_ms;
         let horizon =
             Horizon { at_ms: now_ms.saturating_add(self.work.config.delete_retention_ms), marker };
         let early = mutant(Mutant::TombstoneTooEarly);
@@ -425,7 +425,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
             newest.map.get(key).is_none_or(|at| offset > at || offset == at && !drops_newest)
                 && (record.value.is_some() || tombstones_stay)
         };
-        let limit = Rules::STORED_INFLATED_BYTES_MAX;
+        let limit = Rules::STORED_DECOMPRESSED_BYTES_MAX;
         let differed = group.writer.differs();
         let at = group.writer.out().len();
         let done = self.retainer.filter(h, batch, limit, horizon, keep, group.writer.out());
@@ -470,7 +470,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
 
     fn create(&self, group: &Group<'_>, suffix: &str) -> Result<Arc<dyn File>, CleanError> {
         let base = group.sources.first().map_or(0, |p| p.base);
-        let file = self.ward.with(|log| log.create_cleaned(self.work, base, suffix))?;
+        let file = self.access.with(|log| log.create_cleaned(self.work, base, suffix))?;
         file.ok_or(CleanError::Aborted)
     }
 
@@ -484,27 +484,27 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         let bases = group.sources.iter().map(|p| p.base).collect();
         let Group { writer, sources, .. } = group;
         let done = writer.finish(&index, &times, txns.as_ref(), bases).and_then(|new| {
-            store_summary(&summary, &self.ward.with(|log| log.cleaned_summary(&new)))?;
+            store_summary(&summary, &self.access.with(|log| log.cleaned_summary(&new)))?;
             Ok(new)
         });
         let new: Replacement = done.map_err(|e| {
             let base = sources.first().map_or(0, |p| p.base);
-            self.ward.with(|log| log.cleaning_fault("completing", base, e))
+            self.access.with(|log| log.cleaning_fault("completing", base, e))
         })?;
-        let now = self.terms.now;
-        if !self.ward.with(|log| log.take_in(self.work, new, now))? {
+        let now = self.opts.now;
+        if !self.access.with(|log| log.take_in(self.work, new, now))? {
             return Err(CleanError::Aborted);
         }
-        let (dir, folder) = self.ward.with(|log| log.folder_to_sync());
-        match dir.fs().sync_dir(&folder) {
+        let (dir, partition_dir) = self.access.with(|log| log.dir_to_sync());
+        match dir.fs().sync_dir(&partition_dir) {
             // The partition was deleted meanwhile.
             Err(e) if is_missing(&e) => Err(CleanError::Aborted),
-            done => Ok(done.map_err(|e| dir.fault("syncing", &folder, e))?),
+            done => Ok(done.map_err(|e| dir.fault("syncing", &partition_dir, e))?),
         }
     }
 
     fn open(&self, piece: &Piece, from: Offset) -> Result<Walk, CleanError> {
-        let found = self.ward.with(|log| log.source(self.work, piece.base, from))?;
+        let found = self.access.with(|log| log.source(self.work, piece.base, from))?;
         found.ok_or(CleanError::Aborted)
     }
 
@@ -514,7 +514,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         piece: &Piece,
         walk: &mut Walk,
     ) -> Result<Option<(u64, BatchHeader)>, CleanError> {
-        if self.unpaced >= self.terms.buffer_bytes as u64 {
+        if self.unpaced >= self.opts.buffer_bytes as u64 {
             let more = (self.pace)(std::mem::take(&mut self.unpaced));
             if !more || self.work.is_aborted() {
                 return Err(CleanError::Aborted);
@@ -527,7 +527,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
                 Ok(Some((pos, h)))
             }
             Some(Item::Corrupt(hole)) => {
-                match self.ward.with(|log| log.report_hole(self.work, piece.base, hole)) {
+                match self.access.with(|log| log.report_hole(self.work, piece.base, hole)) {
                     Ok(()) if !self.work.is_aborted() => {
                         Err(damaged(piece, 0, "deleted records in it are corrupt"))
                     }
@@ -553,12 +553,12 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         if self.work.is_aborted() {
             return CleanError::Aborted;
         }
-        self.ward.with(|log| log.cleaning_fault("reading", piece.base, e)).into()
+        self.access.with(|log| log.cleaning_fault("reading", piece.base, e)).into()
     }
 
     fn failed(&self, doing: &str, group: &Group<'_>, e: std::io::Error) -> CleanError {
         let base = group.sources.first().map_or(0, |p| p.base);
-        self.ward.with(|log| log.cleaning_fault(doing, base, e)).into()
+        self.access.with(|log| log.cleaning_fault(doing, base, e)).into()
     }
 }
 
@@ -571,9 +571,9 @@ enum Verdict {
     Bare,
     /// It goes.
     Drop,
-    /// Written anew, behind what is to be written.
+    /// Rewritten, behind what is to be written.
     Rewritten(Placed),
-    /// Its records tell. `marker`: it is a marker whose transaction is gone.
+    /// Its records decide. `marker`: it is a marker whose transaction is gone.
     Look { marker: bool, header_stays: bool },
 }
 

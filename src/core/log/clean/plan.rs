@@ -19,7 +19,7 @@ pub(in crate::log) struct Piece {
 
 /// What is to be cleaned of a log, and how urgent that is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Dirt {
+pub struct DirtyRange {
     /// Records below were cleaned before.
     pub first_dirty: Offset,
     /// The base of the first segment that must not be cleaned.
@@ -32,7 +32,7 @@ pub struct Dirt {
     pub overdue: bool,
 }
 
-impl Dirt {
+impl DirtyRange {
     /// Whether it is worth, or overdue, to clean.
     pub(in crate::log) fn is_due(&self, config: &LogConfig) -> bool {
         let total = self.clean_bytes.saturating_add(self.dirty_bytes);
@@ -140,18 +140,18 @@ mod tests {
     #[test]
     fn due_by_ratio_or_by_age() {
         let config = LogConfig { min_cleanable_ratio: RATIO_WHOLE / 2, ..LogConfig::default() };
-        let dirt = |clean_bytes, dirty_bytes, overdue| Dirt {
+        let dirty_range = |clean_bytes, dirty_bytes, overdue| DirtyRange {
             first_dirty: 0,
             upto: 0,
             clean_bytes,
             dirty_bytes,
             overdue,
         };
-        assert!(!dirt(10, 10, false).is_due(&config), "must be above");
-        assert!(dirt(10, 11, false).is_due(&config));
-        assert!(dirt(1000, 1, true).is_due(&config));
-        assert!(!dirt(1000, 0, true).is_due(&config));
-        assert!(!dirt(0, 0, true).is_due(&config));
+        assert!(!dirty_range(10, 10, false).is_due(&config), "must be above");
+        assert!(dirty_range(10, 11, false).is_due(&config));
+        assert!(dirty_range(1000, 1, true).is_due(&config));
+        assert!(!dirty_range(1000, 0, true).is_due(&config));
+        assert!(!dirty_range(0, 0, true).is_due(&config));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use super::clean_test::{
-    clean, compacting, end_txn, newest, one, put, reopened, roll, rows, terms, txn,
+    clean, compacting, end_txn, newest, one, opts, put, reopened, roll, rows, txn,
 };
 use crate::{
     base::{TopicPartition, ports::Fs as _},
@@ -26,7 +26,7 @@ fn every_key_of_the_cleaned_part_survives() {
         put(&mut log, one("updated", Some(&[2; 3000]), 2), 2);
         put(&mut log, one("other", Some(&[3; 1000]), 3), 3);
         roll(&mut log, 3);
-        let (mut log, _) = clean(log, terms(4));
+        let (mut log, _) = clean(log, opts(4));
 
         let init = LogInit {
             tp: TopicPartition::new("t", 0),
@@ -54,16 +54,16 @@ fn with_two_closed_segments(fs: &SimFs) -> Log {
 
 #[test]
 fn a_start_that_is_interrupted_completes_no_partial_swap() {
-    let folder = Path::new("/data/t-0");
+    let partition_dir = Path::new("/data/t-0");
     let mut interrupted = 0;
     for steps in 1.. {
         let fs = sim(1);
         let log = with_two_closed_segments(&fs);
         fs.keep_after(steps);
-        drop(clean(log, terms(2)));
+        drop(clean(log, opts(2)));
         let Some(killed) = fs.kept() else { break };
 
-        let entries = killed.read_dir(folder).unwrap();
+        let entries = killed.read_dir(partition_dir).unwrap();
         let has = |tail: &str| entries.iter().any(|entry| entry.name.ends_with(tail));
         if !(has(names::SWAP) && has(names::CLEANED)) {
             continue;
@@ -93,7 +93,7 @@ fn a_merged_segment_that_is_reverted_after_a_power_cut_is_corrupt() {
         let older = Corruption::OlderVersion(fs.killed());
 
         fs.keep_after(steps);
-        drop(clean(log, terms(2)));
+        drop(clean(log, opts(2)));
         let Some(killed) = fs.kept() else { break };
 
         for _ in 0..8 {
@@ -123,7 +123,10 @@ fn a_transaction_replaces_nothing_after_a_restart_until_its_marker_is_replicated
 
     let mut log = reopened(&fs.killed(), &compacting(), 3);
 
-    assert!(log.dirt(2, at(4)).unwrap().is_none());
+    assert!(log.dirty_range(2, at(4)).unwrap().is_none());
     assert_eq!(log.last_stable_offset(3, at(4)).unwrap(), 3);
-    assert!(log.dirt(2, at(4)).unwrap().is_some(), "as when a backup holds the cleaner back");
+    assert!(
+        log.dirty_range(2, at(4)).unwrap().is_some(),
+        "as when a backup holds the cleaner back"
+    );
 }

@@ -43,7 +43,7 @@ impl TxnWalk {
         self.ahead.extend(entries.into_iter().map(|e| ((e.first_offset, e.producer_id), e)));
     }
 
-    /// Walks past a batch of data. Tells whether it was aborted.
+    /// Walks past a batch of data. Returns whether it was aborted.
     pub(super) fn on_batch(&mut self, h: &BatchHeader) -> bool {
         self.reach(h.last_offset());
         if !h.is_transactional() {

@@ -108,7 +108,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Where a batch that is made anew is appended; [`Writer::count`] is to follow.
+    /// Where a rebuilt batch is appended; [`Writer::count`] is to follow.
     pub(in crate::log) fn out(&mut self) -> &mut Vec<u8> {
         &mut self.out
     }

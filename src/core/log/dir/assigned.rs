@@ -3,8 +3,8 @@
 //! A broker that returns may find a log that the metadata gives to others. Only if that metadata is
 //! a later state of the noted history has the cluster itself moved the replica away. Recovered or
 //! restored metadata may just have forgotten the assignment, and then the log may be the last copy.
-//! The stored image cannot tell: it is up to 30 s behind, and a start replaces it before the logs are
-//! read. A note that is missing or corrupt only means that such logs are kept as strays.
+//! The stored image is no help: it is up to 30 s behind, and a start replaces it before the logs
+//! are read. A note that is missing or corrupt only means that such logs are kept as strays.
 //!
 //! During a deletion hold, a returning broker does not delete its reassigned replicas.
 

@@ -1,8 +1,9 @@
 //! Keeps Apache Kafka out of a log directory whose segments may lack acknowledged records.
 //!
-//! Kafka ignores unknown files, such as the journal and the held appends, and would assign their
-//! offsets again. But it does not start beside a directory that is not named like a partition, and
-//! its error quotes the name. So each of those files has an empty directory while it exists.
+//! Kafka ignores unknown files, such as the journal and the buffered appends, and would assign
+//! their offsets again. But it does not start beside a directory that is not named like a
+//! partition, and its error quotes the name. So each of those files has an empty directory while it
+//! exists.
 
 use std::io;
 

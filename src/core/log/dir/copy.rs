@@ -1,4 +1,4 @@
-//! Tells a file-by-file copy of a directory in use from the directory itself.
+//! Distinguishes a file-by-file copy of a directory in use from the directory itself.
 //!
 //! The manifest, the checkpoints and the metadata log's flushed position prove what other files must
 //! hold. `cp`, `tar` and `rsync` read each file at another time, so in a copy of a running node they

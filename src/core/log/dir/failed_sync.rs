@@ -22,8 +22,8 @@ const MARKER: &str = ".vltava_failed_sync.";
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Stands for a partition's directory in one boot. Its name may be too long for a marker's.
-fn tag_of(boot: &str, folder: &str) -> String {
-    format!("{:08x}", crc32c(format!("{boot}/{folder}").as_bytes()))
+fn tag_of(boot: &str, partition_dir: &str) -> String {
+    format!("{:08x}", crc32c(format!("{boot}/{partition_dir}").as_bytes()))
 }
 
 impl LogDir {
@@ -37,10 +37,12 @@ impl LogDir {
     }
 
     fn note_failed_sync(&self, file: &Path) {
-        let [name, folder] = [Some(file), file.parent()].map(|path| path?.file_name()?.to_str());
-        let (Some(name), Some(folder)) = (name, folder) else { return };
+        let [name, partition_dir] =
+            [Some(file), file.parent()].map(|path| path?.file_name()?.to_str());
+        let (Some(name), Some(partition_dir)) = (name, partition_dir) else { return };
 
-        let marker = self.path.join(format!("{MARKER}{}.{name}", tag_of(&self.boot(), folder)));
+        let marker =
+            self.path.join(format!("{MARKER}{}.{name}", tag_of(&self.boot(), partition_dir)));
         let fix = match self.fs.open(&marker, OpenMode::Truncate) {
             Ok(_) => "Check the disk, and restart this node, which then rewrites the file",
             Err(_) => "Check the disk, and remount it before you restart this node",
@@ -60,8 +62,11 @@ impl LogDir {
 
             // After a reboot no tag matches: the pages are gone, and recovery sees what the disk has.
             let boot = self.boot();
-            let folder = entries.iter().find(|folder| tag_of(&boot, &folder.name) == tag);
-            if let Some(file) = folder.map(|folder| self.path.join(&folder.name).join(name)) {
+            let partition_dir =
+                entries.iter().find(|partition_dir| tag_of(&boot, &partition_dir.name) == tag);
+            if let Some(file) =
+                partition_dir.map(|partition_dir| self.path.join(&partition_dir.name).join(name))
+            {
                 match self.rewrite(&file) {
                     Ok(()) => tracing::warn!("Rewrote {} after a failed sync", file.display()),
                     Err(e) if is_missing(&e) => {}

@@ -1,11 +1,11 @@
-//! Group commit for one log directory: a few threads that sync what many logs ask for.
+//! Group commit for one log directory: a few threads that sync what many logs request.
 //!
-//! One thread commits the journal, which answers all logs whose batches are in it. The others
+//! One thread commits the journal, which serves all logs whose batches are in it. The others
 //! maintain the journal, and sync the remaining logs.
 //!
-//! While a log's files are being synced, further requests for it gather; the next sync answers all
-//! of them. Where several logs wait, one sync of the file system answers them all: an `fsync` of each
-//! would write its inode and empty the device's cache every time. While much else waits to be
+//! While a log's files are being synced, further requests for it gather; the next sync serves all
+//! of them. Where several logs wait, one sync of the file system serves them all: an `fsync` of
+//! each would write its inode and empty the device's cache every time. While much else waits to be
 //! written, logs are synced side by side instead. A failed sync takes the directory offline and fails
 //! everything after.
 
@@ -49,20 +49,20 @@ struct Queue {
     /// Requests for the next commit of the journal.
     journaled: Vec<Job>,
     is_committing: bool,
-    /// A directory whose journal needs upkeep, until a thread takes it.
-    upkeep: Option<Arc<LogDir>>,
+    /// A directory whose journal needs maintenance, until a thread takes it.
+    maintenance: Option<Arc<LogDir>>,
     is_maintaining: bool,
     stopping: bool,
 }
 
 enum Work {
     /// The log that waits longest, and whether several wait.
-    Sync(Asked, bool),
-    Upkeep(Arc<LogDir>),
+    Sync(FlushRequests, bool),
+    Maintenance(Arc<LogDir>),
 }
 
 /// The requests for one log.
-type Asked = (u64, Vec<Job>);
+type FlushRequests = (u64, Vec<Job>);
 
 #[derive(Default)]
 struct Shared {
@@ -71,9 +71,9 @@ struct Shared {
     wake_committer: Condvar,
 }
 
-/// The sync threads of one log directory. Dropping it finishes what was asked for.
+/// The sync threads of one log directory. Dropping it finishes what was requested.
 pub struct FlushDriver {
-    /// How long those who asked have waited until it was on the disk; counted by them.
+    /// How long requesters have waited until it was on the disk; counted by them.
     pub waits: Arc<Durations>,
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<()>>,
@@ -113,14 +113,14 @@ impl FlushDriver {
 
     /// Whether something waits to be synced.
     #[must_use]
-    pub fn is_asked(&self) -> bool {
+    pub fn has_requests(&self) -> bool {
         let queue = self.shared.lock();
         queue.has_work() || !queue.journaled.is_empty()
     }
 
     /// Syncs, on this thread, what waits longest, as a thread would; false if nothing waits.
     pub fn step(&self) -> bool {
-        if !self.is_asked() {
+        if !self.has_requests() {
             return false;
         }
         if !self.shared.lock().journaled.is_empty() {
@@ -132,7 +132,7 @@ impl FlushDriver {
         true
     }
 
-    /// Asks for the tickets to be synced, so that one commit of the journal serves them all.
+    /// Requests a sync of the tickets, so that one commit of the journal serves them all.
     /// Does not wait.
     pub fn submit(&self, requests: Vec<(FlushTicket, FlushDone)>) {
         let mut queue = self.shared.lock();
@@ -181,7 +181,7 @@ impl Shared {
         while self.work_once(journal::FILE_BYTES) {}
     }
 
-    /// Waits for requests, and answers them with one commit; false to stop.
+    /// Waits for requests, and serves them with one commit; false to stop.
     fn commit_once(&self) -> bool {
         let idle = |queue: &mut Queue| queue.journaled.is_empty() && !queue.stopping;
         let woken = self.wake_committer.wait_while(self.lock(), idle);
@@ -200,27 +200,27 @@ impl Shared {
                 done(if is_covered { ticket.offline() } else { ticket.sync() });
             }
         });
-        self.ask_for_upkeep(&dir);
+        self.request_maintenance(&dir);
         self.lock().is_committing = false;
         true
     }
 
-    fn ask_for_upkeep(&self, dir: &Arc<LogDir>) {
-        if dir.journal_needs_upkeep() {
+    fn request_maintenance(&self, dir: &Arc<LogDir>) {
+        if dir.journal_needs_maintenance() {
             let mut queue = self.lock();
             if !std::mem::replace(&mut queue.is_maintaining, true) {
-                queue.upkeep = Some(Arc::clone(dir));
+                queue.maintenance = Some(Arc::clone(dir));
                 self.wake.notify_one();
             }
         }
     }
 
-    /// Answers the requests for one log, or for all that wait; false to stop.
+    /// Serves the requests for one log, or for all that wait; false to stop.
     fn work_once(&self, journal_bytes: u64) -> bool {
         let (first, several) = match self.take() {
             None => return false,
             Some(Work::Sync(first, several)) => (first, several),
-            Some(Work::Upkeep(dir)) => {
+            Some(Work::Maintenance(dir)) => {
                 // A failure has taken the directory offline, which logs it.
                 _ = dir.maintain_journal(journal_bytes);
                 self.lock().is_maintaining = false;
@@ -228,7 +228,7 @@ impl Shared {
             }
         };
         let mut taken = vec![first];
-        ticket(&taken).inspect(|ticket| self.ask_for_upkeep(ticket.dir()));
+        ticket(&taken).inspect(|ticket| self.request_maintenance(ticket.dir()));
         let rest = (several && is_volume_quiet(&taken)).then(|| self.take_rest()).flatten();
         let whole = rest.is_some();
         taken.extend(rest.into_iter().flatten());
@@ -253,8 +253,8 @@ impl Shared {
     fn take(&self) -> Option<Work> {
         let mut queue = self.lock();
         loop {
-            if let Some(dir) = queue.upkeep.take() {
-                return Some(Work::Upkeep(dir));
+            if let Some(dir) = queue.maintenance.take() {
+                return Some(Work::Maintenance(dir));
             }
             if !queue.whole
                 && let Some(first) = queue.pop()
@@ -270,7 +270,7 @@ impl Shared {
     }
 
     /// What else waits, for a sync of the file system; `None` if another thread is at that.
-    fn take_rest(&self) -> Option<Vec<Asked>> {
+    fn take_rest(&self) -> Option<Vec<FlushRequests>> {
         let mut queue = self.lock();
         let free = !std::mem::replace(&mut queue.whole, true);
         free.then(|| std::iter::from_fn(|| queue.pop()).collect())
@@ -279,25 +279,25 @@ impl Shared {
 
 impl Queue {
     fn has_work(&self) -> bool {
-        !self.order.is_empty() || self.upkeep.is_some()
+        !self.order.is_empty() || self.maintenance.is_some()
     }
 
-    fn pop(&mut self) -> Option<Asked> {
+    fn pop(&mut self) -> Option<FlushRequests> {
         let log = self.order.pop_front()?;
         self.running.insert(log);
         Some((log, self.waiting.remove(&log).unwrap_or_default()))
     }
 }
 
-fn ticket(taken: &[Asked]) -> Option<&FlushTicket> {
+fn ticket(taken: &[FlushRequests]) -> Option<&FlushTicket> {
     taken.first()?.1.first().map(|job| &job.ticket)
 }
 
-fn is_volume_quiet(taken: &[Asked]) -> bool {
+fn is_volume_quiet(taken: &[FlushRequests]) -> bool {
     ticket(taken).is_some_and(|t| t.dir().is_volume_quiet())
 }
 
-fn run_all(taken: Vec<Asked>, whole: bool) {
+fn run_all(taken: Vec<FlushRequests>, whole: bool) {
     let synced = whole && ticket(&taken).is_some_and(|t| t.dir().sync_volume());
     for (_, jobs) in taken {
         if synced && jobs.iter().all(|job| job.ticket.is_on_volume()) {
@@ -314,24 +314,24 @@ fn run_all(taken: Vec<Asked>, whole: bool) {
 fn run(jobs: Vec<Job>) {
     let mut files: Vec<Unsynced> = Vec::new();
     let mut seen = BTreeSet::new();
-    let mut folders: Vec<PathBuf> = Vec::new();
+    let mut dirs: Vec<PathBuf> = Vec::new();
     for job in &jobs {
         for file in job.ticket.files() {
             if seen.insert(file.path.as_os_str()) {
                 files.push(file.clone());
             }
         }
-        for folder in job.ticket.folders() {
-            if !folders.contains(folder) {
-                folders.push(folder.clone());
+        for dir_path in job.ticket.dirs() {
+            if !dirs.contains(dir_path) {
+                dirs.push(dir_path.clone());
             }
         }
     }
     let Some(first) = jobs.first() else { return };
-    let mut failed = first.ticket.dir().sync_files(&files, &folders).err();
+    let mut failed = first.ticket.dir().sync_files(&files, &dirs).err();
     let all_well = failed.is_none();
     for job in jobs {
-        // The first is told what happened, the others that the directory is offline.
+        // The first gets the cause, the others an offline-directory error.
         let outcome = match failed.take() {
             Some(e) => Err(e),
             None if all_well => Ok(job.ticket.mark),
@@ -359,12 +359,12 @@ mod tests {
         fs::{Op, SimFs},
     };
 
-    fn three_asked(fs: &SimFs, driver: &FlushDriver) -> (Vec<Log>, Receiver<bool>) {
-        three_asked_in(&dir(fs), 0, driver)
+    fn three_pending(fs: &SimFs, driver: &FlushDriver) -> (Vec<Log>, Receiver<bool>) {
+        three_pending_in(&dir(fs), 0, driver)
     }
 
     /// Three logs of one directory, each with a batch that waits to be synced.
-    fn three_asked_in(
+    fn three_pending_in(
         dir: &Arc<LogDir>,
         first: i32,
         driver: &FlushDriver,
@@ -386,10 +386,10 @@ mod tests {
     fn logs_that_wait_together_are_synced_together() {
         let fs = sim(1);
         let driver = FlushDriver::stepped();
-        let (_logs, answers) = three_asked(&fs, &driver);
+        let (_logs, results) = three_pending(&fs, &driver);
         _ = fs.take_trace();
         assert!(driver.step() && !driver.step());
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [true; 3]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [true; 3]);
         assert_eq!(fs.take_trace(), ["syncfs /data"]);
         for partition in 0..3 {
             let path = format!("/data/t-{partition}/00000000000000000000.log");
@@ -401,10 +401,10 @@ mod tests {
     fn which_log_a_failed_sync_of_all_struck_its_own_sync_tells() {
         let fs = sim(1);
         let driver = FlushDriver::stepped();
-        let (logs, answers) = three_asked(&fs, &driver);
+        let (logs, results) = three_pending(&fs, &driver);
         fs.fail_next(Op::Sync, "t-1/", std::io::ErrorKind::Other);
         while driver.step() {}
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [true, false, false]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [true, false, false]);
         assert!(logs[0].dir().offline_reason().is_some());
     }
 
@@ -412,16 +412,16 @@ mod tests {
     fn once_a_write_has_failed_each_log_is_asked_itself() {
         let fs = sim(1);
         let driver = FlushDriver::stepped();
-        let (logs, answers) = three_asked(&fs, &driver);
-        // It struck a log that does not wait now: what it lost only that log's own sync will tell.
+        let (logs, results) = three_pending(&fs, &driver);
+        // It struck a log that does not wait now: only that log's own sync will report its loss.
         fs.fail_next(Op::Sync, "another", std::io::ErrorKind::Other);
         while driver.step() {}
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [true; 3]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [true; 3]);
         fs.heal();
-        let (_logs, answers) = three_asked_in(logs[0].dir(), 3, &driver);
+        let (_logs, results) = three_pending_in(logs[0].dir(), 3, &driver);
         _ = fs.take_trace();
         while driver.step() {}
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [true; 3]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [true; 3]);
         assert!(fs.take_trace().iter().all(|what| !what.starts_with("syncfs")));
     }
 
@@ -438,12 +438,12 @@ mod tests {
             driver.submit(vec![(ticket, Box::new(done))]);
         }
         drop(driver);
-        let mut answers: Vec<_> = receive.try_iter().map(|(n, r)| (n, r.unwrap())).collect();
+        let mut results: Vec<_> = receive.try_iter().map(|(n, r)| (n, r.unwrap())).collect();
         assert_eq!(
-            answers.iter().map(|(n, _)| *n).collect::<Vec<_>>(),
+            results.iter().map(|(n, _)| *n).collect::<Vec<_>>(),
             (0..20).collect::<Vec<_>>()
         );
-        log.flushed(answers.pop().unwrap().1, at(0));
+        log.flushed(results.pop().unwrap().1, at(0));
         assert_eq!(log.flushed_offset(), log.log_end_offset());
     }
 }

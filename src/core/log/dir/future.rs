@@ -13,7 +13,7 @@ use crate::{
         error::{LogError, is_missing},
         gate::Reason,
         log::Log,
-        names::{self, Fate},
+        names::{self, LeftoverKind},
         producers::snapshot,
     },
 };
@@ -31,7 +31,7 @@ impl LogDir {
 
     // Never build a partition's path from its name: the log may be in a `-future` directory.
     /// Where the files of `tp` are: in its copy's directory as long as there is one here.
-    pub(in crate::log) fn folder(&self, tp: &TopicPartition) -> PathBuf {
+    pub(in crate::log) fn partition_dir(&self, tp: &TopicPartition) -> PathBuf {
         match self.futures().get(tp) {
             Some(name) => self.path().join(name),
             None => self.path().join(tp.to_string()),
@@ -39,9 +39,9 @@ impl LogDir {
     }
 
     /// Lets the log of `tp` that is made here from now on be a copy, in a directory named with
-    /// `unique`. Tells whether that name is short enough.
+    /// `unique`. Returns whether that name is short enough.
     pub fn begin_future(&self, tp: &TopicPartition, unique: Uuid) -> bool {
-        let name = names::doomed_dir(tp, unique, Fate::Future);
+        let name = names::doomed_dir(tp, unique, LeftoverKind::Future);
         let fits = name.len() <= NAME_LEN_MAX;
         if fits {
             self.futures().insert(tp.clone(), name);
@@ -84,7 +84,7 @@ impl LogDir {
         self.check()?;
         let from = self.path().join(name);
         let permit = reason.permit(tp, format_args!("{}", from.display()));
-        let to = self.path().join(names::doomed_dir(tp, unique, Fate::Delete));
+        let to = self.path().join(names::doomed_dir(tp, unique, LeftoverKind::Delete));
         match self.fs().rename(&from, &to) {
             Err(e) if is_missing(&e) => return Ok(()),
             done => done.map_err(|e| self.fault("renaming", &from, e))?,
@@ -105,7 +105,7 @@ impl LogDir {
         self.check()?;
 
         let from = self.path().join(name);
-        let to = self.path().join(names::doomed_dir(tp, unique, Fate::Stray));
+        let to = self.path().join(names::doomed_dir(tp, unique, LeftoverKind::Stray));
         match self.fs().rename(&from, &to) {
             Err(e) if is_missing(&e) => return Ok(()),
             done => done.map_err(|e| self.fault("renaming", &from, e))?,
@@ -115,7 +115,7 @@ impl LogDir {
 
     /// Reports a copy that was set aside as a stray.
     pub fn keep_set_aside(&self, tp: &TopicPartition, unique: Uuid) {
-        let stray = names::doomed_dir(tp, unique, Fate::Stray);
+        let stray = names::doomed_dir(tp, unique, LeftoverKind::Stray);
         if matches!(self.fs().stat(&self.path().join(&stray)), Ok(Some(_))) {
             tracing::warn!(
                 partition = %tp,
@@ -136,7 +136,7 @@ impl LogDir {
         reason: Reason,
         due: Mono,
     ) -> Result<(), LogError> {
-        let stray = names::doomed_dir(tp, unique, Fate::Stray);
+        let stray = names::doomed_dir(tp, unique, LeftoverKind::Stray);
         self.forget_stray(&stray);
         self.delete_future(tp, &stray, unique, reason, due)
     }

@@ -7,22 +7,22 @@
 
 pub(super) mod assigned;
 mod barrier;
+pub mod buffered;
 mod copy;
 pub mod created;
+mod disk_full;
 mod failed_sync;
-pub mod flush_driver;
+pub(crate) mod flush_driver;
 pub mod future;
-pub mod held;
 pub(super) mod journal;
 mod opener;
 pub(super) mod removal;
-mod room;
-pub(super) mod shelf;
 pub(super) mod space;
 mod stall;
 pub(super) mod state;
 mod sync_driver;
 mod tail;
+pub(super) mod trash;
 mod volume;
 
 use std::{
@@ -37,15 +37,15 @@ use std::{
 
 pub use self::opener::Opener;
 use self::{
+    buffered::AppendBuffers,
+    disk_full::DiskFullState,
     future::Futures,
-    held::Holds,
     journal::Journal,
     removal::Removals,
-    room::Room,
-    shelf::Shelf,
     space::Ledger,
     stall::{Monitor, MonitoredFs},
     state::{CleanEntry, DirState, Leftover},
+    trash::Trash,
 };
 use super::{
     checkpoint::{self, CHECKPOINT_BYTES_MAX},
@@ -53,7 +53,7 @@ use super::{
     files::FileCache,
     gate::Reason,
     integrity::corrupt::CorruptLogs,
-    names::{self, Fate},
+    names::{self, LeftoverKind},
 };
 use crate::{
     base::{
@@ -106,25 +106,25 @@ pub struct LogDir {
     path: PathBuf,
     files: Arc<FileCache>,
     volume: Option<Box<dyn Volume>>,
-    /// The volume has told of a failed write, which it does once.
+    /// The volume has reported a failed write, which it does once.
     volume_failed: AtomicBool,
-    /// Of two syncs at once, only one would be told.
+    /// Of two syncs at once, only one would get the error.
     volume_syncing: blocking::Mutex<()>,
     /// The threads that help a flush now.
     sync_helpers: AtomicUsize,
     offline: OnceLock<String>,
     is_copy: AtomicBool,
-    room: Room,
+    disk_full: DiskFullState,
     monitor: Arc<Monitor>,
     corrupt_logs: CorruptLogs,
     removals: blocking::Mutex<Removals>,
     ledger: Ledger,
     journal: Journal,
-    pub(super) holds: Holds,
+    pub(super) buffers: AppendBuffers,
     /// Held while the manifest is written.
-    pub(super) manifest_turn: blocking::Mutex<()>,
+    pub(super) manifest_lock: blocking::Mutex<()>,
     pub(super) futures: Mutex<Futures>,
-    shelf: blocking::Mutex<Shelf>,
+    trash: blocking::Mutex<Trash>,
     next_log_id: AtomicU64,
     /// The open logs that have files, by their ids.
     stored: blocking::Mutex<BTreeMap<u64, TopicPartition>>,
@@ -166,19 +166,19 @@ impl LogDir {
             files,
             offline: OnceLock::new(),
             is_copy: AtomicBool::new(false),
-            room: Room::default(),
+            disk_full: DiskFullState::default(),
             monitor,
             corrupt_logs: CorruptLogs::default(),
             removals: blocking::Mutex::default(),
             futures: Mutex::default(),
-            shelf: blocking::Mutex::default(),
+            trash: blocking::Mutex::default(),
             next_log_id: AtomicU64::new(0),
             stored: blocking::Mutex::default(),
             volume_syncing: blocking::Mutex::default(),
             sync_helpers: AtomicUsize::new(0),
             journal: Journal::default(),
-            holds: Holds::default(),
-            manifest_turn: blocking::Mutex::default(),
+            buffers: AppendBuffers::default(),
+            manifest_lock: blocking::Mutex::default(),
             _lock: lock,
         });
         let state = dir.read_state()?;
@@ -191,7 +191,7 @@ impl LogDir {
         // An operator or an older version may have removed their files.
         barrier::ALL.into_iter().try_for_each(|name| dir.lift_barrier(name))?;
         state.partitions.iter().for_each(|found| dir.expect_quarantined(&found.tp));
-        let strays = state.leftovers.iter().filter(|leftover| leftover.fate == Fate::Stray);
+        let strays = state.leftovers.iter().filter(|leftover| leftover.fate == LeftoverKind::Stray);
         strays.for_each(|stray| dir.note_stray(&stray.name));
         Ok((dir, state))
     }
@@ -224,7 +224,7 @@ impl LogDir {
     /// no I/O.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.room.is_full()
+        self.disk_full.is_full()
     }
 
     /// Why the directory is offline; `None` while it is well.
@@ -254,14 +254,14 @@ impl LogDir {
     pub(super) fn fault(&self, doing: &str, at: &Path, e: io::Error) -> LogError {
         let context = format!("{doing} {}", at.display());
         if is_full(&e) {
-            self.room.is_short(&*self.fs, &self.path);
+            self.disk_full.is_short(&*self.fs, &self.path);
             return LogError::Full(context);
         }
         self.fail(format!("{context}: {e}"));
         LogError::Io { context, source: e }
     }
 
-    /// Size and room of the file system.
+    /// Size and free space of the file system.
     ///
     /// # Errors
     /// `Io`.
@@ -271,7 +271,7 @@ impl LogDir {
             .map_err(|e| self.fault("checking the free space of", &self.path, e))
     }
 
-    /// Whether the file system has room to spare; false if it does not say.
+    /// Whether the file system has space to spare; false if it does not say.
     #[must_use]
     pub fn is_roomy(&self) -> bool {
         self.fs.space(&self.path).is_ok_and(|s| s.is_roomy())
@@ -302,7 +302,7 @@ impl LogDir {
     /// # Errors
     /// `Io` if reading fails.
     pub fn topic_id(&self, tp: &TopicPartition) -> Result<Option<Uuid>, LogError> {
-        let path = self.folder(tp).join(names::PARTITION_METADATA);
+        let path = self.partition_dir(tp).join(names::PARTITION_METADATA);
         let Some(text) = self.read_text(&path, SMALL_FILE_BYTES_MAX)? else { return Ok(None) };
         Ok(names::topic_id_in(&text))
     }
@@ -376,7 +376,7 @@ impl LogDir {
             return Ok(());
         }
         let permit = reason.permit(tp, format_args!("the log in {}", self.path.display()));
-        if let Some(name) = self.rename_log(tp, Fate::Delete, unique)? {
+        if let Some(name) = self.rename_log(tp, LeftoverKind::Delete, unique)? {
             self.schedule_dirs(&permit, vec![self.path.join(name)], due);
         }
         Ok(())
@@ -387,7 +387,7 @@ impl LogDir {
     /// # Errors
     /// As [`LogDir::delete_log`].
     pub fn keep_as_stray(&self, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
-        if let Some(name) = self.rename_log(tp, Fate::Stray, unique)? {
+        if let Some(name) = self.rename_log(tp, LeftoverKind::Stray, unique)? {
             self.note_stray(&name);
         }
         self.sync_renames()
@@ -397,7 +397,7 @@ impl LogDir {
     pub(super) fn rename_log(
         &self,
         tp: &TopicPartition,
-        fate: Fate,
+        fate: LeftoverKind,
         unique: Uuid,
     ) -> Result<Option<String>, LogError> {
         self.check()?;
@@ -421,7 +421,7 @@ impl LogDir {
     pub(super) fn write_atomic(&self, path: &Path, text: &str) -> Result<(), LogError> {
         let done = self.fs.write_atomic(path, text.as_bytes());
         done.map_err(|e| self.fault("writing", path, e))?;
-        self.room.look(&*self.fs, &self.path);
+        self.disk_full.look(&*self.fs, &self.path);
         Ok(())
     }
 
@@ -439,7 +439,7 @@ impl LogDir {
     }
 
     /// What binds the remembered logs to their checkpoint: another broker that ran on the
-    /// directory since has written that anew.
+    /// directory since has rewritten that.
     pub(super) fn seal(&self) -> Result<u32, LogError> {
         let path = self.path.join(OffsetFile::RecoveryPoint.name());
         let text = self.read_text(&path, CHECKPOINT_BYTES_MAX)?.unwrap_or_default();
@@ -543,7 +543,7 @@ mod tests {
         let (b, state) = open(&fs);
         assert!(state.has_metadata_log && state.high_watermarks.is_empty());
         assert_eq!(state.partitions, []);
-        assert_eq!((&state.leftovers[0].tp, state.leftovers[0].fate), (&tp, Fate::Delete));
+        assert_eq!((&state.leftovers[0].tp, state.leftovers[0].fate), (&tp, LeftoverKind::Delete));
         b.delete_leftover(&state.leftovers[0], Reason::Resumed, Mono(1));
         assert!(!b.remove_some(Mono(0)).unwrap());
         assert_eq!(b.next_removal(), Mono(1));
@@ -578,10 +578,10 @@ mod tests {
         );
         assert!(matches!(full, Err(LogError::Full(_))), "{full:?}");
         assert_eq!(dir.offline_reason(), None);
-        assert!(dir.room.is_full(), "said once, until there is room again");
+        assert!(dir.disk_full.is_full(), "said once, until there is room again");
         fs.free_disk();
         dir.write_offsets(OffsetFile::LogStart, &none).unwrap();
-        assert!(!dir.room.is_full());
+        assert!(!dir.disk_full.is_full());
         fs.fail_next(crate::testing::fs::Op::Sync, "log-start", io::ErrorKind::Other);
         let failed = dir.write_offsets(OffsetFile::LogStart, &none);
         assert!(matches!(failed, Err(LogError::Io { .. })));

@@ -97,11 +97,11 @@ impl LogDir {
 
     /// When [`LogDir::remove_some`] next has something to do.
     #[must_use]
-    pub fn next_removal(&self) -> Mono {
+    pub(crate) fn next_removal(&self) -> Mono {
         self.removals.lock().waiting.iter().map(|(r, _)| r.due).min().unwrap_or(Mono::NEVER)
     }
 
-    /// Removes a part of what is due and tells whether there is more. Who calls it again should
+    /// Removes a part of what is due and returns whether there is more. Who calls it again should
     /// leave the disk to others for a while.
     ///
     /// # Errors
@@ -136,18 +136,18 @@ impl LogDir {
     }
 
     /// Removes files of a directory for as long as `step` has work left, then the directory itself.
-    /// Tells whether it is gone.
-    fn empty(&self, folder: &Path, step: &mut Step) -> io::Result<bool> {
-        let entries = match self.fs().read_dir(folder) {
+    /// Returns whether it is gone.
+    fn empty(&self, partition_dir: &Path, step: &mut Step) -> io::Result<bool> {
+        let entries = match self.fs().read_dir(partition_dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(true),
             done => done?,
         };
         for entry in entries.iter().filter(|e| !e.is_dir) {
-            if step.left == 0 || !self.shrink(&folder.join(&entry.name), entry, step)? {
+            if step.left == 0 || !self.shrink(&partition_dir.join(&entry.name), entry, step)? {
                 return Ok(false);
             }
         }
-        self.fs().remove_dir_all(folder)?;
+        self.fs().remove_dir_all(partition_dir)?;
         Ok(true)
     }
 
@@ -158,7 +158,8 @@ impl LogDir {
         }
     }
 
-    /// Removes a file, or cuts off its end if it is too large for `step`. Tells whether it is gone.
+    /// Removes a file, or cuts off its end if it is too large for `step`. Returns whether it is
+    /// gone.
     fn shrink(&self, path: &Path, entry: &DirEntry, step: &mut Step) -> io::Result<bool> {
         // Who still reads the file must find all of it: then it goes as a whole, when they are done.
         if entry.len > step.left
@@ -186,10 +187,10 @@ mod tests {
     #[test]
     fn large_files_go_little_by_little_unless_somebody_reads_them() {
         let fs = SimFs::new(7);
-        let folder = Path::new("/data/a-0.1-delete");
-        fs.create_dir_all(folder).unwrap();
+        let partition_dir = Path::new("/data/a-0.1-delete");
+        fs.create_dir_all(partition_dir).unwrap();
         let put = |name: &str, len: u64| {
-            let file = fs.open(&folder.join(name), OpenMode::Truncate).unwrap();
+            let file = fs.open(&partition_dir.join(name), OpenMode::Truncate).unwrap();
             file.set_len(len).unwrap();
             file
         };
@@ -199,10 +200,10 @@ mod tests {
         drop(put("1.index", 10));
         let read = put("2.log", 3 * STEP_BYTES);
         let permit = crate::log::gate::Reason::Resumed.permit(&"a-0", format_args!("its files"));
-        dir.schedule_dirs(&permit, vec![folder.to_owned()], Mono(5));
+        dir.schedule_dirs(&permit, vec![partition_dir.to_owned()], Mono(5));
         assert!(!dir.remove_some(Mono(4)).unwrap());
         let lens = || -> Vec<u64> {
-            fs.read_dir(folder).map_or(Vec::new(), |all| all.iter().map(|e| e.len).collect())
+            fs.read_dir(partition_dir).map_or(Vec::new(), |all| all.iter().map(|e| e.len).collect())
         };
         let mut seen = Vec::new();
         while dir.remove_some(Mono(5)).unwrap() {
@@ -212,7 +213,7 @@ mod tests {
         let (step, whole) = (STEP_BYTES, 3 * STEP_BYTES);
         assert_eq!(seen, [vec![step + 1, 10, whole], vec![1, 10, whole]]);
         assert_eq!(read.len().unwrap(), whole);
-        assert_eq!(fs.stat(folder).unwrap(), None);
+        assert_eq!(fs.stat(partition_dir).unwrap(), None);
         assert_eq!(dir.next_removal(), Mono::NEVER);
     }
 }

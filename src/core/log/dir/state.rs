@@ -9,7 +9,7 @@ use crate::{
     log::{
         checkpoint::{self, CHECKPOINT_BYTES_MAX},
         error::{LogError, is_missing},
-        names::{self, Fate},
+        names::{self, LeftoverKind},
     },
 };
 
@@ -43,7 +43,7 @@ pub struct Leftover {
     /// Which partition it was; the topic may be cut.
     pub tp: TopicPartition,
     /// What it waits for.
-    pub fate: Fate,
+    pub fate: LeftoverKind,
 }
 
 /// What a directory held when it was opened.
@@ -83,11 +83,14 @@ impl LogDir {
     ///
     /// # Errors
     /// `Io`.
-    pub fn segment_sizes(&self, tp: &TopicPartition) -> Result<Vec<(Offset, u64)>, LogError> {
-        let folder = self.folder(tp);
-        let entries = match self.fs().read_dir(&folder) {
+    pub(crate) fn segment_sizes(
+        &self,
+        tp: &TopicPartition,
+    ) -> Result<Vec<(Offset, u64)>, LogError> {
+        let partition_dir = self.partition_dir(tp);
+        let entries = match self.fs().read_dir(&partition_dir) {
             Err(e) if is_missing(&e) => Vec::new(),
-            listed => listed.map_err(|e| self.fault("listing", &folder, e))?,
+            listed => listed.map_err(|e| self.fault("listing", &partition_dir, e))?,
         };
         let segments = entries.iter().filter_map(|entry| match names::parse_file(&entry.name) {
             Some((base, names::LOG)) => Some((base, entry.len)),
@@ -253,8 +256,8 @@ mod tests {
     fn remembered_logs() {
         let id = Uuid([9; 16]);
         let want = CleanEntry { topic_id: id, log_start: 3, end: 7, size: 100 };
-        let got = parse_clean_entry(&format!("a 2 {id} 3 7 100"));
-        assert_eq!(got, Some((TopicPartition::new("a", 2), want)));
+        let actual = parse_clean_entry(&format!("a 2 {id} 3 7 100"));
+        assert_eq!(actual, Some((TopicPartition::new("a", 2), want)));
         for bad in ["a 2 x 3 7 100", "a 2", "a x AAAAAAAAAAAAAAAAAAAAAA 3 7 1", ""] {
             assert_eq!(parse_clean_entry(bad), None, "{bad}");
         }

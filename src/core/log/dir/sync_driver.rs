@@ -37,11 +37,11 @@ impl LogDir {
     pub(in crate::log) fn sync_files(
         &self,
         files: &[Unsynced],
-        folders: &[PathBuf],
+        dirs: &[PathBuf],
     ) -> Result<(), LogError> {
         self.check()?;
         let segments = files.len().div_ceil(FILES_PER_SEGMENT);
-        let paths = files.iter().map(|file| &file.path).chain(folders);
+        let paths = files.iter().map(|file| &file.path).chain(dirs);
         // Behind much else to write, that one sync would show no progress, and look like a stall.
         let is_cheaper = segments >= WHOLE_FROM && self.is_volume_quiet();
         if is_cheaper && self.is_on_volume(paths) && self.sync_volume() {
@@ -50,27 +50,27 @@ impl LogDir {
 
         let missing = match segments > 1 && self.monitor.has_threads() {
             true => self.sync_side_by_side(files)?,
-            false => self.sync_in_turn(files.iter())?,
+            false => self.sync_one_by_one(files.iter())?,
         };
-        self.sync_folders(folders, &missing)
+        self.sync_dirs(dirs, &missing)
     }
 
     /// As [`LogDir::sync_files`], but another sync waits for one file's pages at most.
-    pub(super) fn sync_files_in_turn(&self, files: &[Unsynced]) -> Result<(), LogError> {
+    pub(super) fn sync_files_one_by_one(&self, files: &[Unsynced]) -> Result<(), LogError> {
         self.check()?;
-        let missing = self.sync_in_turn(files.iter())?;
-        self.sync_folders(&[], &missing)
+        let missing = self.sync_one_by_one(files.iter())?;
+        self.sync_dirs(&[], &missing)
     }
 
     /// Returns the files that no longer exist.
-    fn sync_in_turn<'a>(
+    fn sync_one_by_one<'a>(
         &self,
         files: impl Iterator<Item = &'a Unsynced>,
     ) -> Result<Vec<&'a Path>, LogError> {
         let mut missing = Vec::new();
         for Unsynced { path, file } in files {
-            if !mutant(Mutant::HeldUnsynced) {
-                self.holds.write_out(path).map_err(|e| self.fault("writing", path, e))?;
+            if !mutant(Mutant::BufferUnsynced) {
+                self.buffers.write_out(path).map_err(|e| self.fault("writing", path, e))?;
             }
             let cached =
                 self.files().get(&mut file.clone(), || Err(io::ErrorKind::NotFound.into()));
@@ -83,12 +83,12 @@ impl LogDir {
         Ok(missing)
     }
 
-    /// As [`LogDir::sync_in_turn`]. This thread takes part, so it needs no helper to finish.
+    /// As [`LogDir::sync_one_by_one`]. This thread takes part, so it needs no helper to finish.
     fn sync_side_by_side<'a>(&self, files: &'a [Unsynced]) -> Result<Vec<&'a Path>, LogError> {
         let next = AtomicUsize::new(0);
         let share = || {
             let take = || files.get(next.fetch_add(1, Ordering::Relaxed));
-            self.sync_in_turn(std::iter::from_fn(take))
+            self.sync_one_by_one(std::iter::from_fn(take))
         };
 
         thread::scope(|scope| {
@@ -111,21 +111,21 @@ impl LogDir {
     }
 
     /// Also syncs the directories of the `missing` files: a crash must not bring one back unsynced.
-    fn sync_folders(&self, folders: &[PathBuf], missing: &[&Path]) -> Result<(), LogError> {
-        let mut folders: Vec<&Path> = folders.iter().map(PathBuf::as_path).collect();
-        for folder in missing.iter().filter_map(|path| path.parent()) {
-            if !folders.contains(&folder) {
-                folders.push(folder);
+    fn sync_dirs(&self, dirs: &[PathBuf], missing: &[&Path]) -> Result<(), LogError> {
+        let mut dirs: Vec<&Path> = dirs.iter().map(PathBuf::as_path).collect();
+        for dir_path in missing.iter().filter_map(|path| path.parent()) {
+            if !dirs.contains(&dir_path) {
+                dirs.push(dir_path);
             }
         }
 
-        for folder in folders {
-            match self.fs().sync_dir(folder) {
+        for dir_path in dirs {
+            match self.fs().sync_dir(dir_path) {
                 // The partition was deleted or moved meanwhile: nobody rests on its entries
                 // (KAFKA-15391).
                 Err(e)
                     if is_missing(&e)
-                        && folder != self.path()
+                        && dir_path != self.path()
                         && !mutant(Mutant::FlushAfterDeletion) => {}
                 done => done.map_err(|e| self.fatal("syncing", e))?,
             }

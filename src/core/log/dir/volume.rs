@@ -39,10 +39,10 @@ impl LogDir {
     }
 
     /// Makes all durable that was written in the directory. False if a write failed, perhaps one of
-    /// another log or process: from then on only a log's own files tell whether it was struck.
+    /// another log or process: from then on only a log's own files show whether it was affected.
     #[must_use]
     pub fn sync_volume(&self) -> bool {
-        if self.holds.write_out(&self.path).is_err() {
+        if self.buffers.write_out(&self.path).is_err() {
             return false;
         }
         let _alone = self.volume_syncing.lock();

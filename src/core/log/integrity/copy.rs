@@ -15,19 +15,19 @@ use std::{cell::RefCell, collections::BTreeSet, ops::Range, sync::Arc};
 use super::{Interrupted, Manifest, PeerRead, Peers, repair};
 use crate::{
     base::{Now, Offset, TopicPartition, Uuid},
-    log::{CorruptRange, DirState, Log, LogDir, LogError, gate::Reason, log::Home},
+    log::{CorruptRange, DirState, Log, LogDir, LogError, gate::Reason, log::SegmentPaths},
 };
 
 /// Where else the records of a partition may be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Elsewhere {
+pub enum OtherCopies {
     /// On other brokers, or it is unknown.
     Replicas,
     /// In the bucket, below this offset.
     Below(Offset),
 }
 
-impl Elsewhere {
+impl OtherCopies {
     /// This is the only replica, and nothing is in the bucket.
     pub const NOWHERE: Self = Self::Below(0);
 
@@ -67,13 +67,14 @@ impl Peers for NoPeers {
 impl Log {
     /// The corrupt ranges whose bytes are missing at the end of a segment.
     fn gaps(&mut self) -> Result<Vec<Range<Offset>>, LogError> {
-        let (home, mut gaps) = (Home::of(&self.dir, &self.tp), Vec::new());
+        let (paths, mut gaps) = (SegmentPaths::of(&self.dir, &self.tp), Vec::new());
         for segment in &mut self.segments {
             let last = segment.holes().last().filter(|hole| hole.bytes.end == segment.size);
             let Some(hole) = last.cloned() else { continue };
-            let mut walk = segment.walk(home, segment.base)?;
+            let mut walk = segment.walk(paths, segment.base)?;
             let partial = walk.is_partial_write(hole.bytes.start);
-            if partial.map_err(|e| segment.read_error(home, &walk, e))? || self.config.preallocate {
+            if partial.map_err(|e| segment.read_error(paths, &walk, e))? || self.config.preallocate
+            {
                 gaps.push(hole.offsets);
             }
         }
@@ -87,7 +88,7 @@ impl Log {
 /// [`Interrupted`]; the remaining gaps stay corrupt ranges.
 pub fn skip_gaps(
     log: &RefCell<Log>,
-    elsewhere: Elsewhere,
+    elsewhere: OtherCopies,
     now: Now,
 ) -> Result<Vec<Range<Offset>>, Interrupted> {
     let mut gaps = log.borrow_mut().gaps()?;
@@ -106,7 +107,7 @@ pub fn skip_gaps(
 pub fn accept_offline(
     dir: &Arc<LogDir>,
     state: &DirState,
-    elsewhere: &dyn Fn(Uuid, &TopicPartition) -> Elsewhere,
+    elsewhere: &dyn Fn(Uuid, &TopicPartition) -> OtherCopies,
     force: bool,
     now: Now,
     done: &mut dyn FnMut(Accepted),
@@ -121,11 +122,11 @@ pub fn accept_offline(
         let committed = manifest.marks(state, tp, topic_id).high_watermark.max(log.end);
         let elsewhere = elsewhere(topic_id, tp);
         // A replica that is merely short fetches the rest from its leader.
-        if elsewhere == Elsewhere::Replicas && log.intact_end() < log.end {
+        if elsewhere == OtherCopies::Replicas && log.intact_end() < log.end {
             log.truncate(log.intact_end(), Reason::LostTail, now)?;
         }
         let log = RefCell::new(log);
-        let skipped = skip_gaps(&log, if force { Elsewhere::NOWHERE } else { elsewhere }, now)?;
+        let skipped = skip_gaps(&log, if force { OtherCopies::NOWHERE } else { elsewhere }, now)?;
         let mut log = log.into_inner();
         log.close_clean(now)?;
         done(Accepted {

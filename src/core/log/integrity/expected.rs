@@ -6,7 +6,7 @@
 //!
 //! Without a manifest, a short log is corrupt only after a clean shutdown, and otherwise causes a
 //! warning. After a kill, a `vltava-start-*` file that was renamed to a higher offset cannot be
-//! told from a `DeleteRecords` request.
+//! distinguished from a `DeleteRecords` request.
 //!
 //! The loss of a log's first segments can pass for retention in two cases:
 //! - The replica loses its directory, and then its first segment and that segment's `.corrupt` file
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     base::{LeaderEpoch, Offset, TopicPartition, Uuid},
     log::{
-        CleanEntry, DirState, Log, LogConfig, LogDir, LogError, LogInit, Recovery, ShelfMarks,
+        CleanEntry, DirState, Log, LogConfig, LogDir, LogError, LogInit, Recovery, TrashMarks,
         checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, field, verified},
         log::Presence,
         names,
@@ -41,12 +41,12 @@ pub const MANIFEST: &str = ".vltava_manifest";
 /// Ends the line of a log whose segments all have summaries.
 const SUMMARIZED: &str = " summarized";
 
-/// Follows the id of the page cache while appends may be held back (`dir/held`). The id then matches
-/// no cache, as after a power cut, until a replay has completed the segments.
-pub(super) const HELD: &str = " held";
+/// Follows the id of the page cache while appends may be buffered (`dir/buffered`). The id then
+/// matches no cache, as after a power cut, until a replay has completed the segments.
+pub(super) const BUFFERING: &str = " held";
 
 pub(super) fn label(dir: &LogDir) -> &'static str {
-    if dir.holds.has_ring() { HELD } else { "" }
+    if dir.buffers.has_ring() { BUFFERING } else { "" }
 }
 
 /// What a log must hold when it is opened.
@@ -307,7 +307,7 @@ impl Manifest {
         checksummed(&body)
     }
 
-    /// Whether the file was read. If not, only a clean shutdown tells what the logs must hold.
+    /// Whether the file was read. If not, only a clean shutdown shows what the logs must hold.
     #[must_use]
     pub const fn is_valid(&self) -> bool {
         self.valid
@@ -325,11 +325,11 @@ impl Manifest {
         Some(self.logs.get(tp)?.last_epoch?.0)
     }
 
-    /// The marks with which the log of `tp` is shelved without being opened.
+    /// The marks with which the log of `tp` is trashed without being opened.
     #[must_use]
-    pub fn marks(&self, state: &DirState, tp: &TopicPartition, topic_id: Uuid) -> ShelfMarks {
+    pub fn marks(&self, state: &DirState, tp: &TopicPartition, topic_id: Uuid) -> TrashMarks {
         let entry = self.logs.get(tp).filter(|entry| entry.topic_id == topic_id);
-        entry.map_or_else(ShelfMarks::default, |entry| ShelfMarks {
+        entry.map_or_else(TrashMarks::default, |entry| TrashMarks {
             log_start: entry.start,
             high_watermark: entry.acknowledged,
             is_clean: state.clean,
@@ -368,7 +368,7 @@ impl Manifest {
         let mut first_dirty = state.cleaner_points.get(tp).copied();
         let mut recovery_point = state.recovery_points.get(tp).copied().unwrap_or(0);
         match self.logs.get(tp).filter(|e| topic_id.is_none_or(|id| id == e.topic_id)) {
-            // The log's own start marker tells where it starts.
+            // The log's own start marker records where it starts.
             _ if self.is_copy => log_start = 0,
             Some(entry) => {
                 // Two files that agree outweigh a manifest that an older version did not update.
@@ -418,7 +418,7 @@ fn are_confirmed_by_logs<'a>(
     let mut has_grown = false;
     for (tp, point) in points {
         let Some((base, size)) = dir.segment_sizes(tp)?.into_iter().max() else { continue };
-        let path = dir.folder(tp).join(names::file(base, names::SUMMARY));
+        let path = dir.partition_dir(tp).join(names::file(base, names::SUMMARY));
         let summary = dir.read_text(&path, CHECKPOINT_BYTES_MAX)?;
         let unchanged = summary.as_deref().and_then(Summary::parse).filter(|s| s.size == size);
         match unchanged.filter(|s| s.next.is_none()).and_then(|s| s.contents.end) {

@@ -17,7 +17,7 @@ use crate::{
     },
     log::{
         FileCache, Log, LogConfig, LogDir, LogError, OffsetFile,
-        clean::clean_test::{clean, compacting, newest, rows, terms},
+        clean::clean_test::{clean, compacting, newest, opts, rows},
         fixture::{TOPIC_ID, append, at, new_log, read_all, sim, small},
         names,
     },
@@ -130,14 +130,15 @@ fn compare(log: &RefCell<Log>, good: &RefCell<Log>, case: &str) -> usize {
     let (start, end) = (good.borrow().log_start, good.borrow().end);
     let mut errors = 0;
     for offset in (start..end).step_by(2) {
-        let got = fetch(log, offset);
-        errors += usize::from(got.is_none());
-        assert!(got.is_none() || got == fetch(good, offset), "{case}: offset {offset}");
+        let received = fetch(log, offset);
+        errors += usize::from(received.is_none());
+        assert!(received.is_none() || received == fetch(good, offset), "{case}: offset {offset}");
     }
     for ms in (0..400).step_by(33) {
-        let got = by_time(log, ms);
+        let received = by_time(log, ms);
         assert!(
-            got == by_time(good, ms) || (got.is_none() && !log.borrow().corruption().is_empty()),
+            received == by_time(good, ms)
+                || (received.is_none() && !log.borrow().corruption().is_empty()),
             "{case}: time {ms}"
         );
     }
@@ -356,10 +357,10 @@ fn groups_of_deleted_files_come_back() {
     for (parts, cleanly) in groups.into_iter().flat_map(|g| [(g, true), (g, false)]) {
         let (fs, log) = replica();
         stop(log.into_inner(), cleanly);
-        let folder = Path::new("/data/t-0");
-        for entry in fs.read_dir(folder).unwrap() {
+        let partition_dir = Path::new("/data/t-0");
+        for entry in fs.read_dir(partition_dir).unwrap() {
             if parts.iter().any(|part| entry.name.contains(part)) {
-                fs.remove_file(&folder.join(entry.name)).unwrap();
+                fs.remove_file(&partition_dir.join(entry.name)).unwrap();
             }
         }
         let (log, case) = (start(&fs, &small()), format!("{parts:?}, clean: {cleanly}"));
@@ -435,13 +436,13 @@ fn skipping_gives_up_only_the_named_range_and_keeps_aborts() {
     assert_eq!(fetch(&log, other.from), None);
     heal(&log, &[&good]);
     for offset in 0..60 {
-        let got = fetch(&log, offset).unwrap();
-        let (h, _) = batches(&got.0).next().unwrap().unwrap();
+        let received = fetch(&log, offset).unwrap();
+        let (h, _) = batches(&received.0).next().unwrap().unwrap();
         match lost.contains(&offset) {
             true => {
                 assert_eq!((h.is_control(), h.records_count), (offset == 15, (offset == 15).into()))
             }
-            false => assert_eq!(Some(got), fetch(&good, offset)),
+            false => assert_eq!(Some(received), fetch(&good, offset)),
         }
     }
 }
@@ -462,20 +463,20 @@ pub(super) fn with_deleted_key() -> (SimFs, Log) {
 }
 
 pub(super) fn purge(log: Log) -> Log {
-    let mut log = clean(log, terms(100)).0;
+    let mut log = clean(log, opts(100)).0;
     log.first_dirty = None;
-    clean(log, terms(2 * DAY)).0
+    clean(log, opts(2 * DAY)).0
 }
 
 #[test]
 fn a_compacted_log_that_loses_its_files_twice_stays_corrupt() {
     let (fs, log) = with_deleted_key();
     let log = RefCell::new(purge(log));
-    let folder = Path::new("/data/t-0");
+    let partition_dir = Path::new("/data/t-0");
     for _ in 0..3 {
         log.borrow_mut().close_files();
-        for entry in fs.read_dir(folder).unwrap() {
-            fs.remove_file(&folder.join(entry.name)).unwrap();
+        for entry in fs.read_dir(partition_dir).unwrap() {
+            fs.remove_file(&partition_dir.join(entry.name)).unwrap();
         }
         heal(&log, &[]);
     }

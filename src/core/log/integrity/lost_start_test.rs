@@ -43,16 +43,16 @@ fn epochs_that_begin_late_do_not_move_the_log_start() {
 
 #[test]
 fn the_start_marker_alone_shows_a_lost_first_segment() {
-    let (fs, folder) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
-    for entry in fs.read_dir(folder).unwrap() {
+    let (fs, partition_dir) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
+    for entry in fs.read_dir(partition_dir).unwrap() {
         if matches!(names::parse_file(&entry.name), Some((0, _))) {
-            fs.remove_file(&folder.join(entry.name)).unwrap();
+            fs.remove_file(&partition_dir.join(entry.name)).unwrap();
         }
     }
     assert_loss_is_noticed(&fs.killed(), "no file of the segment is left");
 
     // What a full disk leaves of a directory that was deleted while in use.
-    fs.remove_file(&folder.join(names::EPOCHS)).unwrap();
+    fs.remove_file(&partition_dir.join(names::EPOCHS)).unwrap();
     assert_loss_is_noticed(&fs, "nor are the epochs");
 }
 
@@ -63,11 +63,13 @@ fn an_index_that_kafkas_retention_left_behind_is_no_loss() {
     epochs.truncate_start(kept);
 
     // After a rollback, Kafka updates the epochs, but not the start marker.
-    let (fs, folder) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
-    fs.write_atomic(&folder.join(names::EPOCHS), epochs.text().as_bytes()).unwrap();
+    let (fs, partition_dir) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
+    fs.write_atomic(&partition_dir.join(names::EPOCHS), epochs.text().as_bytes()).unwrap();
 
     let was_corrupt = fs.killed();
-    was_corrupt.write_atomic(&folder.join(names::file(0, names::CORRUPT)), b"holes").unwrap();
+    was_corrupt
+        .write_atomic(&partition_dir.join(names::file(0, names::CORRUPT)), b"holes")
+        .unwrap();
     assert_loss_is_noticed(&was_corrupt, "the epochs of a corrupt segment may be unknown");
 
     let log = start(&fs, &small()).into_inner();
@@ -77,15 +79,15 @@ fn an_index_that_kafkas_retention_left_behind_is_no_loss() {
 #[test]
 fn a_log_that_kafkas_retention_has_emptied_is_no_loss() {
     let end = replica().1.into_inner().log_end_offset();
-    let (fs, folder) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
-    for entry in fs.read_dir(folder).unwrap() {
+    let (fs, partition_dir) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
+    for entry in fs.read_dir(partition_dir).unwrap() {
         if names::parse_file(&entry.name).is_some() {
-            fs.remove_file(&folder.join(entry.name)).unwrap();
+            fs.remove_file(&partition_dir.join(entry.name)).unwrap();
         }
     }
-    fs.write_atomic(&folder.join(names::file(end, names::LOG)), b"").unwrap();
+    fs.write_atomic(&partition_dir.join(names::file(end, names::LOG)), b"").unwrap();
     // Kafka's next start drops the epoch that begins at the log end, and a follower adds none.
-    fs.write_atomic(&folder.join(names::EPOCHS), b"0\n0\n").unwrap();
+    fs.write_atomic(&partition_dir.join(names::EPOCHS), b"0\n0\n").unwrap();
 
     let log = start(&fs, &small()).into_inner();
     assert_eq!((log.log_start_offset(), log.corruption()), (end, vec![]));

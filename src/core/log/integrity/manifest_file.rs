@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use super::expected::{HELD, MANIFEST, Manifest, ManifestEntry, label};
+use super::expected::{BUFFERING, MANIFEST, Manifest, ManifestEntry, label};
 use crate::{
     base::{TopicPartition, blocking, ports::OpenMode},
     log::{
@@ -85,7 +85,7 @@ impl Manifest {
         durable: bool,
     ) -> Result<(), LogError> {
         dir.check()?;
-        let _turn = blocking::lock(&dir.manifest_turn);
+        let _guard = blocking::lock(&dir.manifest_lock);
         let cache_id = dir.fs().cache_id(dir.path()).unwrap_or_default();
         Self::store(dir, &Self::text(&(cache_id + label(dir)), logs), durable)
     }
@@ -128,10 +128,10 @@ impl Manifest {
         Ok(parts.map(|(first, logs)| (first.to_owned(), logs.to_owned())))
     }
 
-    /// Records whether `dir` may hold appends back now.
+    /// Records whether `dir` may buffer appends now.
     pub(in crate::log) fn relabel(dir: &LogDir) -> Result<(), LogError> {
         Self::replace_first_line(dir, |first| {
-            format!("{}{}", first.strip_suffix(HELD).unwrap_or(first), label(dir))
+            format!("{}{}", first.strip_suffix(BUFFERING).unwrap_or(first), label(dir))
         })
     }
 
@@ -141,7 +141,7 @@ impl Manifest {
     }
 
     fn replace_first_line(dir: &LogDir, new: impl FnOnce(&str) -> String) -> Result<(), LogError> {
-        let _turn = blocking::lock(&dir.manifest_turn);
+        let _guard = blocking::lock(&dir.manifest_lock);
         let Some((first, logs)) = Self::split(dir)? else { return Ok(()) };
 
         let text = checksummed(&format!("{}\n{logs}", new(&first)));
@@ -149,12 +149,12 @@ impl Manifest {
         dir.sync_dir(dir.path())
     }
 
-    /// Whether the last run held appends back in these very files, and only its process has ended.
-    pub(in crate::log) fn was_killed_holding(dir: &LogDir) -> Result<bool, LogError> {
+    /// Whether the last run buffered appends in these very files, and only its process has ended.
+    pub(in crate::log) fn was_killed_buffering(dir: &LogDir) -> Result<bool, LogError> {
         let Some(cache_id) = dir.fs().cache_id(dir.path()).filter(|_| !dir.is_copy()) else {
             return Ok(false);
         };
-        Ok(Self::split(dir)?.is_some_and(|(first, _)| first == cache_id + HELD))
+        Ok(Self::split(dir)?.is_some_and(|(first, _)| first == cache_id + BUFFERING))
     }
 
     /// Durably removes `logs` from the manifest of `dir`. What it says of the others stays, so this may
@@ -164,7 +164,7 @@ impl Manifest {
     /// `Full`, `Io`, `Offline`.
     pub fn forget(dir: &LogDir, logs: &BTreeSet<TopicPartition>) -> Result<(), LogError> {
         dir.check()?;
-        let _turn = blocking::lock(&dir.manifest_turn);
+        let _guard = blocking::lock(&dir.manifest_lock);
         let (Stored::Latest(manifest) | Stored::Synced(manifest)) = Self::stored(dir)? else {
             return Ok(());
         };

@@ -69,10 +69,10 @@ pub(super) mod state;
 mod taint_test;
 mod watermark;
 
-pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};
-pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, outline};
+pub use copy::{Accepted, OtherCopies, accept_offline, skip_gaps};
+pub use expected::{Expected, MANIFEST, Manifest, outline};
 pub use offline::scrub_offline;
-pub use outline::Outline;
+pub(crate) use outline::Outline;
 pub use peer::{PeerRead, Peers, digest, read_for_peer};
 pub use repair::{Repaired, repair};
 pub use scrub::{Interrupted, LogAccess, ScrubScope, scrub};

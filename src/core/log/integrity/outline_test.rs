@@ -263,14 +263,14 @@ fn an_empty_log_that_loses_its_directory_keeps_its_end_offset() {
 #[test]
 fn the_epochs_that_a_repair_brings_back_survive_a_power_cut() {
     let ((fs, log), (_, good)) = (with_epochs(&[0, 1, 2]), with_epochs(&[0, 1, 2]));
-    let folder = Path::new("/data/t-0");
+    let partition_dir = Path::new("/data/t-0");
     stop(log.into_inner(), true);
-    fs.remove_dir_all(folder).unwrap();
+    fs.remove_dir_all(partition_dir).unwrap();
 
     let log = start(&fs, &small());
     heal(&log, &[&good]);
 
-    let stored = fs.crash().read(&folder.join(names::EPOCHS), u64::MAX).unwrap();
+    let stored = fs.crash().read(&partition_dir.join(names::EPOCHS), u64::MAX).unwrap();
     assert_eq!(String::from_utf8(stored).unwrap(), good.borrow().epochs.text());
 }
 

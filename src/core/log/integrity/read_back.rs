@@ -9,7 +9,7 @@ use std::io;
 use super::{Interrupted, LogAccess, ScrubScope, scrub};
 use crate::{
     base::{Now, Offset, TopicPartition, ports::OpenMode},
-    log::{CorruptRange, Log, LogDir, LogError, log::Home, names, segment::walk::Item},
+    log::{CorruptRange, Log, LogDir, LogError, log::SegmentPaths, names, segment::walk::Item},
 };
 
 /// How much of two replicas is compared at a time.
@@ -63,17 +63,17 @@ impl Progress {
         }
 
         let first = log.segment_at(self.next).unwrap_or(0);
-        let home = Home::of(&log.dir, &log.tp);
+        let paths = SegmentPaths::of(&log.dir, &log.tp);
         let mut bytes = 0;
         for segment in log.segments.iter_mut().skip(first) {
             // An open descriptor would hide a deleted file, and the page cache a bad write.
-            segment.close_files(home.dir.files());
-            segment.log_file(home)?.evict(0, segment.size);
-            let mut walk = segment.walk(home, self.next)?;
+            segment.close_files(paths.dir.files());
+            segment.log_file(paths)?.evict(0, segment.size);
+            let mut walk = segment.walk(paths, self.next)?;
             walk.expect_bytes(bytes_max);
 
             while let Some(item) =
-                walk.next_item().map_err(|e| segment.read_error(home, &walk, e))?
+                walk.next_item().map_err(|e| segment.read_error(paths, &walk, e))?
             {
                 match item {
                     Item::Batch(_, header) if header.next_offset() <= self.next => {}
@@ -86,7 +86,7 @@ impl Progress {
                         return Err(LogError::Unreadable(Box::new(CorruptRange {
                             from: hole.offsets.start,
                             to: hole.offsets.end,
-                            file: home.path(segment.base, names::LOG),
+                            file: paths.path(segment.base, names::LOG),
                             cause: hole.cause.to_string(),
                         })));
                     }

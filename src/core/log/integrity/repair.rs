@@ -17,7 +17,7 @@ use crate::{
     base::{Now, Offset},
     log::{
         Log, LogError,
-        log::Home,
+        log::SegmentPaths,
         segment::{holes::Hole, summary::Contents},
     },
     record::batch::batches,
@@ -143,11 +143,11 @@ impl Log {
         self.abort_cleaning();
         self.integrity.generation += 1;
         let mut lost = self.placeholder(hole.offsets.clone(), now)?;
-        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
-        lost.add_hole(home, hole)?;
+        let (paths, segment) = (SegmentPaths::of(&self.dir, &self.tp), &mut self.segments[at]);
+        lost.add_hole(paths, hole)?;
         (segment.next, segment.contents.end) = (Some(start), Some(start));
-        segment.set_holes(home, others)?;
-        segment.write_summary(home)?;
+        segment.set_holes(paths, others)?;
+        segment.write_summary(paths)?;
         self.segments.insert(at + 1, lost);
         Ok(())
     }

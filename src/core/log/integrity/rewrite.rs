@@ -13,12 +13,12 @@ use crate::{
         ports::{File, OpenMode},
     },
     log::{
-        Assignment, Dirt, Log, LogDir, LogError,
+        Assignment, DirtyRange, Log, LogDir, LogError,
         clean::write::{Placed, Writer, store_summary},
         epochs::Epochs,
         error::is_missing,
         gate::Reason,
-        log::Home,
+        log::SegmentPaths,
         names,
         segment::{
             holes::Hole,
@@ -169,7 +169,7 @@ impl Output<'_> {
         })?;
         store_summary(&create(names::SUMMARY)?, &summary).map_err(fault)?;
 
-        let folder = log.with(|log| {
+        let partition_dir = log.with(|log| {
             let Some(at) = log.segment_at(base) else { return Ok(None) };
             if !log.take_in(&source.work, new, now)? {
                 return Ok(None);
@@ -179,18 +179,19 @@ impl Output<'_> {
                 log.first_dirty = log.first_dirty.map(|at| at.min(base));
             }
             log.replace_holes(at, holes, !has_fetched, now)?;
-            Ok(Some(log.folder()))
+            Ok(Some(log.partition_dir()))
         })?;
 
         // A rebuilt transaction index has changed the summary.
-        let (fs, folder) = (source.dir.fs(), folder.ok_or(Interrupted::Changed)?);
-        let file = fs.open(&folder.join(names::file(base, names::SUMMARY)), OpenMode::ReadWrite);
+        let (fs, partition_dir) = (source.dir.fs(), partition_dir.ok_or(Interrupted::Changed)?);
+        let file =
+            fs.open(&partition_dir.join(names::file(base, names::SUMMARY)), OpenMode::ReadWrite);
         if let Err(e) = file.and_then(|file| file.sync())
             && !is_missing(&e)
         {
             return Err(fault(e));
         }
-        match fs.sync_dir(&folder) {
+        match fs.sync_dir(&partition_dir) {
             Err(e) if is_missing(&e) => Err(Interrupted::Changed),
             done => done.map_err(fault),
         }
@@ -302,7 +303,7 @@ impl Output<'_> {
             return Err(Interrupted::Changed);
         }
         if h.base_offset < end {
-            return Err(LogError::UnexpectedOffset { got: h.base_offset, end }.into());
+            return Err(LogError::UnexpectedOffset { actual: h.base_offset, end }.into());
         }
         let (size, max) = (h.size as u64, i32::MAX as u64);
         if self.writer.size() + size > max {
@@ -342,11 +343,11 @@ impl Log {
         self.abort_cleaning();
         self.discard_cleaned(base)?;
         let segment = &mut self.segments[at];
-        let file = segment.log_file(Home::of(&self.dir, &self.tp))?;
+        let file = segment.log_file(SegmentPaths::of(&self.dir, &self.tp))?;
         let mut walk = Walk::new(file, segment.layout(), Access::Salvaging);
         walk.expect_bytes(usize::MAX);
         let nothing =
-            Dirt { first_dirty: 0, upto: 0, clean_bytes: 0, dirty_bytes: 0, overdue: false };
+            DirtyRange { first_dirty: 0, upto: 0, clean_bytes: 0, dirty_bytes: 0, overdue: false };
         let mut holes = segment.holes().to_vec();
         // Batches of an outdated file need not end where the right ones do.
         holes.dedup_by(|later, hole| {

@@ -14,7 +14,7 @@ use crate::{
         checkpoint::CHECKPOINT_BYTES_MAX,
         clean::write::{Placed, Writer},
         epochs::Epochs,
-        log::{Home, append::read_marker},
+        log::{SegmentPaths, append::read_marker},
         names,
         producers::snapshot,
         segment::{
@@ -71,7 +71,7 @@ pub enum ScrubScope {
 /// A segment as it was when its scrub began.
 struct Target {
     dir: Arc<LogDir>,
-    folder: PathBuf,
+    partition_dir: PathBuf,
     generation: (u64, u64),
     file: Arc<dyn File>,
     layout: Layout,
@@ -124,7 +124,7 @@ pub fn scrub(
         }
         let read = target
             .read(&mut txns, pace)
-            .map_err(|e| target.dir.fault("scrubbing", &target.folder, e))?;
+            .map_err(|e| target.dir.fault("scrubbing", &target.partition_dir, e))?;
         let findings = read.ok_or(Interrupted::Changed)?;
         attempts += 1;
         if log.with(|log| log.end_scrub(&target, findings, now))? {
@@ -154,11 +154,14 @@ fn next_target(
 
 fn verify_snapshots(log: &impl LogAccess) -> Result<(), Interrupted> {
     let list = |log: &mut Log| if log.is_on_disk() { log.snapshots() } else { Ok(Vec::new()) };
-    let (dir, folder) = log.with(|log| Ok(log.folder_to_sync()))?;
+    let (dir, partition_dir) = log.with(|log| Ok(log.dir_to_sync()))?;
     for offset in log.with(list)? {
         let crc = log.with(|log| Ok(log.snapshot_crc(offset)))?;
-        let read =
-            snapshot::read(&**dir.fs(), &folder.join(names::file(offset, names::SNAPSHOT)), crc);
+        let read = snapshot::read(
+            &**dir.fs(),
+            &partition_dir.join(names::file(offset, names::SNAPSHOT)),
+            crc,
+        );
         if !matches!(read, Ok(Some(_))) {
             // Again under the lock: it may have been written or deleted meanwhile.
             log.with(|log| {
@@ -177,7 +180,7 @@ impl Target {
     /// The first `len` bytes of an index file; `None` if they cannot be read, so it is rebuilt.
     fn read_index(&self, suffix: &str, len: Option<u64>) -> Option<Vec<u8>> {
         let Some(len) = len else { return Some(Vec::new()) };
-        let path = self.folder.join(names::file(self.layout.base, suffix));
+        let path = self.partition_dir.join(names::file(self.layout.base, suffix));
         let file = self.dir.fs().open(&path, OpenMode::Read).ok()?;
         if !self.is_hot {
             file.evict(0, len);
@@ -255,14 +258,14 @@ impl Target {
 
 impl Log {
     fn verify_small_files(&mut self) -> Result<(), LogError> {
-        Home::of(&self.dir, &self.tp).restore_folder()?;
+        SegmentPaths::of(&self.dir, &self.tp).restore_dir()?;
         self.restore_start_marker()?;
         if self.topic_id.is_some() && self.dir.topic_id(&self.tp)? != self.topic_id {
             self.note_rebuilt(names::PARTITION_METADATA);
             self.write_topic_id()?;
         }
         self.verify_epochs(false)?;
-        let (path, text) = (self.folder().join(names::EPOCHS), self.epochs.text());
+        let (path, text) = (self.partition_dir().join(names::EPOCHS), self.epochs.text());
         let stored = self.dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.unwrap_or_default();
         // The file may lag at both ends.
         let settled = |mut epochs: Epochs| {
@@ -293,20 +296,20 @@ impl Log {
         self.dir.check()?;
         let Some(at) = self.next_to_scrub(from, scope) else { return Ok(None) };
         let txns = self.txn_entries(at, true)?;
-        let (dir, folder) = self.folder_to_sync();
-        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
+        let (dir, partition_dir) = self.dir_to_sync();
+        let (paths, segment) = (SegmentPaths::of(&self.dir, &self.tp), &mut self.segments[at]);
         // An open descriptor would hide that the file was deleted or replaced.
         segment.close_files(dir.files());
-        let is_hot = match segment.appended_ms(home) {
+        let is_hot = match segment.appended_ms(paths) {
             // It is gone, and the disk has no space for an empty one.
             Err(LogError::Full(_)) => false,
             appended_ms => now.wall_ms.saturating_sub(appended_ms?) < HOT_MS,
         };
         Ok(Some(Target {
             dir,
-            folder,
+            partition_dir,
             generation: (self.id, self.integrity.generation),
-            file: segment.log_file(home)?,
+            file: segment.log_file(paths)?,
             layout: segment.layout(),
             index_bytes: segment.stored_index_bytes(),
             index_interval: self.config.index_interval_bytes,
@@ -331,14 +334,14 @@ impl Log {
         // Retention may have deleted it.
         let Ok(at) = self.segments.binary_search_by_key(&base, |s| s.base) else { return Ok(true) };
         let Findings { mut holes, counted, valid_indexes, valid_txns } = findings;
-        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
+        let (paths, segment) = (SegmentPaths::of(&self.dir, &self.tp), &mut self.segments[at]);
         let has_grown = segment.size != target.layout.size;
         let later =
             segment.holes().iter().filter(|h| has_grown && h.bytes.start >= target.layout.size);
         holes.extend(later.cloned());
         // The derived files still describe corrupt batches correctly, and a repair replaces them.
         if !holes.is_empty() {
-            segment.restore_evidence(home)?;
+            segment.restore_evidence(paths)?;
             return self.replace_holes(at, holes, false, now).map(|()| true);
         }
         segment.may_be_tainted = false;
@@ -353,15 +356,15 @@ impl Log {
         }
         if valid_indexes.contains(&false) {
             if has_grown {
-                segment.rebuild_indexes(home, &self.config)?;
+                segment.rebuild_indexes(paths, &self.config)?;
             } else {
                 let (offsets, times) = counted.into_indexes();
-                segment.install_indexes(home, offsets, times)?;
+                segment.install_indexes(paths, offsets, times)?;
             }
             self.closed_unsynced = true;
         }
         if segment.next.is_some() {
-            segment.update_summary(home)?;
+            segment.update_summary(paths)?;
         }
         for (suffix, valid) in [names::INDEX, names::TIME_INDEX].into_iter().zip(valid_indexes) {
             if !valid {

@@ -8,7 +8,7 @@ use crate::{
     log::{
         Log, LogError, Recovery,
         error::is_missing,
-        log::{Home, shared::Shared},
+        log::{SegmentPaths, shared::Shared},
         names,
         segment::{
             holes::{Hole, Taint},
@@ -58,10 +58,10 @@ impl Log {
     /// The known corrupt ranges, in offset order.
     #[must_use]
     pub fn corruption(&self) -> Vec<CorruptRange> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         self.segments
             .iter()
-            .flat_map(|s| s.holes().iter().map(move |h| h.range(home, s.base)))
+            .flat_map(|s| s.holes().iter().map(move |h| h.range(paths, s.base)))
             .collect()
     }
 
@@ -106,20 +106,20 @@ impl Log {
         self.load(now)?;
         self.abort_cleaning();
         self.integrity.generation += 1;
-        let (home, first) =
-            (Home::of(&self.dir, &self.tp), self.segment_at(offsets.start).unwrap_or(0));
+        let (paths, first) =
+            (SegmentPaths::of(&self.dir, &self.tp), self.segment_at(offsets.start).unwrap_or(0));
         for segment in self.segments.iter_mut().skip(first).take_while(|s| s.base < offsets.end) {
             if !segment.contents.complete {
                 return Ok(false);
             }
             segment.contents.offset_sum = segment.contents.offset_sum.wrapping_add(1);
-            segment.write_summary(home)?;
+            segment.write_summary(paths)?;
             let hole = Hole::new(
                 segment.base..segment.next.unwrap_or(self.end),
                 0..segment.size,
                 cause.to_owned(),
             );
-            segment.add_hole(home, Hole { taint: Taint::Producers, ..hole })?;
+            segment.add_hole(paths, Hole { taint: Taint::Producers, ..hole })?;
         }
         Ok(true)
     }
@@ -134,7 +134,7 @@ impl Log {
         self.load(now)?;
         let at = self.segment_at(offset).unwrap_or(0);
         let Some(segment) = self.segments.get_mut(at) else { return Ok(()) };
-        let pos = match segment.locate(Home::of(&self.dir, &self.tp), offset) {
+        let pos = match segment.locate(SegmentPaths::of(&self.dir, &self.tp), offset) {
             Ok(found) => found.map_or(segment.size, |(pos, _)| pos),
             Err(LogError::Unreadable(_)) => {
                 segment.holes().iter().find(|h| h.offsets.end > offset).map_or(0, |h| h.bytes.start)
@@ -154,15 +154,15 @@ impl Log {
         let (mut buf, mut copies) = (vec![0; CHUNK_BYTES], Vec::new());
         for at in first..self.segments.len() {
             let path = self.quarantine_path(self.segments[at].base, now)?;
-            let home = Home::of(&self.dir, &self.tp);
-            let source = self.segments[at].log_file(home)?;
+            let paths = SegmentPaths::of(&self.dir, &self.tp);
+            let source = self.segments[at].log_file(paths)?;
             let start = std::mem::take(&mut pos);
             let mut copy = || {
                 if source.len()? <= start {
                     return Ok(());
                 }
                 copies.push(path.clone());
-                let (target, mut done) = (home.create(&path)?, 0);
+                let (target, mut done) = (paths.create(&path)?, 0);
                 while let n @ 1.. = source.read_at(&mut buf, start + done)? {
                     target.write_all_at(&[&buf[..n]], done)?;
                     done += n as u64;
@@ -183,7 +183,7 @@ impl Log {
             );
         }
         self.dir.count_quarantined(&self.tp);
-        Home::of(&self.dir, &self.tp).sync_folder()
+        SegmentPaths::of(&self.dir, &self.tp).sync_dir()
     }
 
     /// An unused name for quarantined records of the segment at `base`.
@@ -194,7 +194,7 @@ impl Log {
     ) -> Result<PathBuf, LogError> {
         let mut stamp = now.wall_ms;
         loop {
-            let path = self.folder().join(names::quarantined(base, stamp));
+            let path = self.partition_dir().join(names::quarantined(base, stamp));
             match self.dir.fs().stat(&path).map_err(|e| self.fault("reading", &path, e))? {
                 Some(_) => stamp += 1,
                 None => return Ok(path),
@@ -214,7 +214,7 @@ impl Log {
         if old == Some(new) {
             return Ok(());
         }
-        match Home::of(&self.dir, &self.tp).restore_folder() {
+        match SegmentPaths::of(&self.dir, &self.tp).restore_dir() {
             Err(LogError::Full(_)) => return Ok(()),
             restored => restored?,
         }
@@ -231,13 +231,13 @@ impl Log {
         }
         // On a synced topic, an acknowledged DeleteRecords survives a power failure too.
         if self.config.flush_messages == 1 && old.is_some_and(|(_, before)| before < new.1) {
-            Home::of(&self.dir, &self.tp).sync_folder()?;
+            SegmentPaths::of(&self.dir, &self.tp).sync_dir()?;
         }
         Ok(())
     }
 
     fn start_marker_path(&self, (base, start): (Offset, Offset)) -> PathBuf {
-        self.folder().join(format!("{}{base}-{start}", names::START_MARKER))
+        self.partition_dir().join(format!("{}{base}-{start}", names::START_MARKER))
     }
 
     /// Creates the start marker again if somebody has deleted it.
@@ -252,7 +252,7 @@ impl Log {
         self.mark_current_start()?;
         // On a full disk, the next scrub tries again.
         self.integrity.start_marker.get_or_insert(marker);
-        Home::of(&self.dir, &self.tp).sync_folder()
+        SegmentPaths::of(&self.dir, &self.tp).sync_dir()
     }
 
     /// Brings the start marker up to date.
@@ -265,10 +265,10 @@ impl Log {
 
     /// Corruption below the log start offset no longer matters.
     pub(in crate::log) fn forget_deleted_holes(&mut self) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         for segment in self.segments.iter_mut().take_while(|s| s.base < self.log_start) {
             segment.deleted_below = self.log_start;
-            segment.set_holes(home, segment.holes().to_vec())?;
+            segment.set_holes(paths, segment.holes().to_vec())?;
         }
         Ok(())
     }
@@ -301,7 +301,7 @@ impl Log {
             Some(Taint::Producers) => {
                 self.drop_snapshots(|offset| offset > base)?;
                 for segment in &mut self.segments[at..] {
-                    segment.reset_txns(Home::of(&self.dir, &self.tp))?;
+                    segment.reset_txns(SegmentPaths::of(&self.dir, &self.tp))?;
                 }
                 self.closed_unsynced = true;
                 self.entries_changed = self.entries_changed.wrapping_add(1);
@@ -325,7 +325,7 @@ impl Log {
         }
 
         let segment = &mut self.segments[at];
-        segment.set_holes(Home::of(&self.dir, &self.tp), holes)?;
+        segment.set_holes(SegmentPaths::of(&self.dir, &self.tp), holes)?;
         segment.suspect = false;
         Ok(())
     }
@@ -340,7 +340,7 @@ impl Log {
 
     pub(in crate::log) fn note_rebuilt(&self, name: &str) {
         self.dir.corrupt_logs().count_rebuilt();
-        let path = self.folder().join(name);
+        let path = self.partition_dir().join(name);
         tracing::warn!(
             partition = %self.tp,
             "Found a missing or corrupt file {}; rebuilding its content from the log",

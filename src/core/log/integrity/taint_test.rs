@@ -19,10 +19,10 @@ use crate::{
 };
 
 fn remove_all(fs: &SimFs, suffixes: &[&str]) {
-    let folder = Path::new("/data/t-0");
-    for entry in fs.read_dir(folder).unwrap() {
+    let partition_dir = Path::new("/data/t-0");
+    for entry in fs.read_dir(partition_dir).unwrap() {
         if suffixes.iter().any(|suffix| entry.name.ends_with(suffix)) {
-            fs.remove_file(&folder.join(entry.name)).unwrap();
+            fs.remove_file(&partition_dir.join(entry.name)).unwrap();
         }
     }
 }

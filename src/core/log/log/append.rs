@@ -1,15 +1,15 @@
 //! Appending: what a leader takes from producers, what a follower takes from its leader, and the
 //! roll to a new segment (`UnifiedLog.append`, `LocalLog.roll`).
 //!
-//! An append is one write, unless it is held back (`dir/held`). The leader's offset and epoch go out as a prefix of sixteen bytes in
-//! front of the request's own bytes, which are neither copied nor changed. Indexes, epochs and
-//! producer state stay in memory: recovery can make them anew.
+//! An append is one write, unless it is buffered (`dir/buffered`). The leader's offset and epoch go
+//! out as a prefix of sixteen bytes in front of the request's own bytes, which are neither copied
+//! nor changed. Indexes, epochs and producer state stay in memory: recovery can rebuild them.
 
-use super::{Home, Log, Presence};
+use super::{Log, Presence, SegmentPaths};
 use crate::{
     base::{LeaderEpoch, Now, Offset},
     log::{
-        dir::held,
+        dir::buffered,
         error::LogError,
         names,
         producers::{Marker, snapshot, verification::Origin},
@@ -65,8 +65,8 @@ impl Log {
         self.check_size(header)?;
         let marker = read_marker(header, batch);
         if header.has_producer_id() {
-            let asked = self.config.verify_transactions.then_some(&self.verifications);
-            if let Some(seen) = self.producers.check(header, origin, asked)? {
+            let verifications = self.config.verify_transactions.then_some(&self.verifications);
+            if let Some(seen) = self.producers.check(header, origin, verifications)? {
                 return Ok(Appended {
                     base_offset: seen.first_offset(),
                     last_offset: seen.last_offset,
@@ -92,12 +92,12 @@ impl Log {
     }
 
     /// Appends batches that a leader gave their offsets, each run within a segment by one write.
-    /// Ends before the first batch of an epoch above `leader_epoch`, which the asker does not
+    /// Ends before the first batch of an epoch above `leader_epoch`, which the requester does not
     /// know yet (KAFKA-18723), and before a batch that is cut short. `None` if none was appended.
     ///
     /// # Errors
     /// `Corrupt` or `UnexpectedOffset`: nothing was appended. `Full`: what fitted was appended,
-    /// as the log end offset tells. `Io`, `Offline`.
+    /// as the log end offset shows. `Io`, `Offline`.
     pub fn append_follower(
         &mut self,
         bytes: &[u8],
@@ -130,8 +130,8 @@ impl Log {
         Ok(Some(Appended { base_offset, last_offset, duplicate_of: None, rolled }))
     }
 
-    /// Begins a new segment if time asks for it (`segment.ms`): for logs that get no appends.
-    /// Tells whether it did.
+    /// Begins a new segment if one is due (`segment.ms`): for logs that get no appends.
+    /// Returns whether it did.
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`.
@@ -139,8 +139,8 @@ impl Log {
         if self.presence != Presence::Loaded {
             return Ok(false);
         }
-        let home = Home::of(&self.dir, &self.tp);
-        let due = self.segments.last().is_some_and(|s| s.is_due(home, &self.config, now.wall_ms));
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        let due = self.segments.last().is_some_and(|s| s.is_due(paths, &self.config, now.wall_ms));
         if due {
             self.roll(self.end, now)?;
         }
@@ -170,7 +170,7 @@ impl Log {
             }
             check_crc(&header, batch)?;
             if header.base_offset < end || header.last_offset_delta < 0 {
-                return Err(LogError::UnexpectedOffset { got: header.base_offset, end });
+                return Err(LogError::UnexpectedOffset { actual: header.base_offset, end });
             }
             end = header.next_offset();
             out.push((at, header, read_marker(&header, batch)));
@@ -185,7 +185,7 @@ impl Log {
         run: &[(usize, BatchHeader, Option<Marker>)],
         now: Now,
     ) -> Result<usize, LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(segment) = self.segments.last_mut() else { return Ok(0) };
         let mut bytes = run.first().map_or(0, |(_, h, _)| h.size as u64);
         // An empty segment has no first timestamp yet, but a fetch may span the leader's segments.
@@ -199,7 +199,7 @@ impl Log {
             let next = Incoming { bytes, ..incoming(header, header.last_offset()) };
             let over = segment.size == 0
                 && (bytes > self.config.segment_bytes || header.max_timestamp > late_ms);
-            if over || segment.should_roll(home, next, &self.config, now.wall_ms)? {
+            if over || segment.should_roll(paths, next, &self.config, now.wall_ms)? {
                 return Ok(n);
             }
         }
@@ -207,18 +207,18 @@ impl Log {
     }
 
     /// Makes sure that there is an active segment that takes `next`, which begins at `base`.
-    /// Tells whether one was closed for it.
+    /// Returns whether one was closed for it.
     fn make_room(&mut self, next: Incoming, base: Offset, now: Now) -> Result<bool, LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(active) = self.segments.last_mut() else {
             let near = next.last_offset - self.end <= i64::from(i32::MAX);
             self.begin(if near { self.end } else { base }, now)?;
             return Ok(false);
         };
-        if !active.should_roll(home, next, &self.config, now.wall_ms)? {
+        if !active.should_roll(paths, next, &self.config, now.wall_ms)? {
             return Ok(false);
         }
-        // Segments follow each other without a gap, so that recovery can tell where one lost its
+        // Segments follow each other without a gap, so that recovery can detect where one lost its
         // end; only offsets that do not fit into an index entry force one.
         let near = next.last_offset - self.end <= i64::from(i32::MAX);
         self.roll(if near { self.end } else { base }, now)?;
@@ -228,7 +228,7 @@ impl Log {
     /// Makes the first segment, and the partition's directory if there is none.
     pub(in crate::log) fn begin(&mut self, base: Offset, now: Now) -> Result<(), LogError> {
         if self.presence == Presence::Absent {
-            self.make_folder()?;
+            self.ensure_dir()?;
             self.presence = Presence::Loaded;
         }
         self.mark_start(base, self.log_start)?;
@@ -237,18 +237,18 @@ impl Log {
 
     /// Closes the active segment and begins one at `base`.
     pub(in crate::log) fn roll(&mut self, base: Offset, now: Now) -> Result<(), LogError> {
-        Home::of(&self.dir, &self.tp).restore_folder()?;
+        SegmentPaths::of(&self.dir, &self.tp).restore_dir()?;
         let empty = self.segments.last().is_some_and(|s| s.size == 0 && s.holes().is_empty());
         if empty && let Some(mut old) = self.segments.pop() {
             // Of another base than the segment that is needed: it never held anything.
-            let home = Home::of(&self.dir, &self.tp);
+            let paths = SegmentPaths::of(&self.dir, &self.tp);
             old.close_files(self.dir.files());
-            let path = home.path(old.base, names::LOG);
+            let path = paths.path(old.base, names::LOG);
             self.dir.fs().remove_file(&path).map_err(|e| self.fault("removing", &path, e))?;
-            home.remove(old.base, names::SUMMARY)?;
+            paths.remove(old.base, names::SUMMARY)?;
             if let Some(previous) = self.segments.last_mut() {
                 previous.next = Some(base);
-                previous.write_summary(home)?;
+                previous.write_summary(paths)?;
             } else {
                 self.mark_start(base, self.log_start)?;
             }
@@ -256,17 +256,17 @@ impl Log {
         }
         self.push_segment(base, now)?;
         let at = self.segments.len().saturating_sub(2);
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         if let Some(old) = self.segments.get_mut(at) {
-            old.seal(home)?;
+            old.seal(paths)?;
         }
         self.closed_unsynced = true;
         self.take_snapshot(base)
     }
 
     fn push_segment(&mut self, base: Offset, now: Now) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
-        let segment = Segment::create(home, base, &self.config, now.wall_ms)?;
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        let segment = Segment::create(paths, base, &self.config, now.wall_ms)?;
         if let Some(previous) = self.segments.last_mut() {
             previous.next = Some(base);
         }
@@ -283,9 +283,9 @@ impl Log {
         if self.producers.map_end <= self.producers.snapshot_end || !self.store_taints()? {
             return Ok(());
         }
-        let path = self.folder().join(names::file(offset, names::SNAPSHOT));
+        let path = self.partition_dir().join(names::file(offset, names::SNAPSHOT));
         let bytes = snapshot::encode(self.producers.iter());
-        let file = Home::of(&self.dir, &self.tp).create(&path);
+        let file = SegmentPaths::of(&self.dir, &self.tp).create(&path);
         let done = file.and_then(|f| f.write_all_at(&[&bytes], 0));
         match done.map_err(|e| self.fault("writing", &path, e)) {
             Ok(()) => self.producers.snapshot_end = offset,
@@ -294,22 +294,23 @@ impl Log {
         }
         let Some(at) = self.segment_at(offset - 1) else { return Ok(()) };
         self.segments[at].snapshot = snapshot::stored_crc(&bytes).map(|crc| (offset, crc));
-        self.segments[at].write_summary(Home::of(&self.dir, &self.tp))
+        self.segments[at].write_summary(SegmentPaths::of(&self.dir, &self.tp))
     }
 
     fn write(&mut self, parts: &[&[u8]], is_awaited: bool) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(active) = self.segments.last_mut() else { return Ok(()) };
 
-        let is_small = parts.iter().map(|part| part.len()).sum::<usize>() <= held::APPEND_BYTES_MAX;
+        let is_small =
+            parts.iter().map(|part| part.len()).sum::<usize>() <= buffered::APPEND_BYTES_MAX;
         // A synced log has the journal, and a preallocated file's length is not its end.
-        let may_hold = is_small && self.config.flush_messages != 1 && !self.config.preallocate;
-        if may_hold && active.hold(home, parts)? {
+        let may_buffer = is_small && self.config.flush_messages != 1 && !self.config.preallocate;
+        if may_buffer && active.buffer(paths, parts)? {
             return Ok(());
         }
 
         // Only a sync of the segment itself durably removes what a failed write left.
-        active.write(home, parts, is_awaited).inspect_err(|_| self.journaled = None)
+        active.write(paths, parts, is_awaited).inspect_err(|_| self.journaled = None)
     }
 
     /// Counts a batch that was written to the end of the active segment.
@@ -320,10 +321,10 @@ impl Log {
         now: Now,
     ) -> Result<(), LogError> {
         let (base_offset, last) = (header.base_offset, header.last_offset());
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(active) = self.segments.last_mut() else { return Ok(()) };
         let pos = active.size;
-        active.note(home, header, &self.config)?;
+        active.note(paths, header, &self.config)?;
         // A clock that steps back must not make the segment older.
         active.appended_ms = active.appended_ms.max(Some(now.wall_ms));
         self.recent.appended(base_offset, now.mono);
@@ -331,7 +332,7 @@ impl Log {
         self.end = last + 1;
         self.verifications.appended(header);
         if let Some(txn) = self.producers.apply(header, base_offset, marker) {
-            active.note_txn(home, &txn)?;
+            active.note_txn(paths, &txn)?;
         }
         Ok(())
     }
@@ -402,8 +403,8 @@ mod tests {
         append(&mut log, &Batch::of(3, 10, 5), 5).unwrap();
         let sent = Batch::of(2, 10, 6);
         append(&mut log, &sent.clone().at(0, 9), 6).unwrap();
-        let got = read_all(&mut log, 3, 1000);
-        assert_eq!(got, [(3, sent.at(3, 9).bytes())]);
+        let received = read_all(&mut log, 3, 1000);
+        assert_eq!(received, [(3, sent.at(3, 9).bytes())]);
     }
 
     #[test]
@@ -482,7 +483,7 @@ mod tests {
         assert_eq!(log.log_end_offset(), 9, "an epoch that was not asked for stays out");
         assert_eq!(log.epoch_at(8, at(0)).unwrap(), Some(2));
         let old = log.append_follower(&one(8, 2), 2, at(0));
-        assert!(matches!(old, Err(LogError::UnexpectedOffset { got: 8, end: 9 })));
+        assert!(matches!(old, Err(LogError::UnexpectedOffset { actual: 8, end: 9 })));
         let mut bad = one(9, 2);
         *bad.last_mut().unwrap() ^= 1;
         assert!(matches!(log.append_follower(&bad, 2, at(0)), Err(LogError::Corrupt(_))));

@@ -14,11 +14,11 @@ use std::{
     },
 };
 
-use super::{Home, Log, Presence};
+use super::{Log, Presence, SegmentPaths};
 use crate::{
     base::{Now, Offset, ports::File},
     log::{
-        clean::plan::{self, Dirt, Piece},
+        clean::plan::{self, DirtyRange, Piece},
         dir::LogDir,
         error::{LogError, is_missing},
         gate::Reason,
@@ -43,7 +43,7 @@ pub(in crate::log) const SUFFIXES: [&str; 5] =
 #[derive(Debug, Clone)]
 pub struct Assignment {
     /// What is to be cleaned.
-    pub dirt: Dirt,
+    pub dirty_range: DirtyRange,
     /// The log's settings when it began.
     pub(in crate::log) config: Arc<LogConfig>,
     /// Segments below the first that must not be cleaned.
@@ -58,7 +58,7 @@ pub struct Assignment {
 impl Assignment {
     /// Whether the log went on without this cleaning: it is to end.
     #[must_use]
-    pub fn is_aborted(&self) -> bool {
+    pub(crate) fn is_aborted(&self) -> bool {
         self.aborted.load(Ordering::Acquire)
     }
 }
@@ -117,7 +117,11 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `Offline`.
-    pub fn dirt(&mut self, high_watermark: Offset, now: Now) -> Result<Option<Dirt>, LogError> {
+    pub fn dirty_range(
+        &mut self,
+        high_watermark: Offset,
+        now: Now,
+    ) -> Result<Option<DirtyRange>, LogError> {
         if !self.config.compact || self.is_cleaning() {
             return Ok(None);
         }
@@ -139,18 +143,18 @@ impl Log {
         let upto = plan::rounded(&pieces, active, bound.max(first_dirty));
         let (clean_bytes, dirty_bytes) = plan::weigh(&pieces, first_dirty, upto);
         let overdue = dirty_bytes > 0 && self.is_overdue(first_dirty, now)?;
-        let dirt = Dirt { first_dirty, upto, clean_bytes, dirty_bytes, overdue };
-        Ok(dirt.is_due(&self.config).then_some(dirt))
+        let dirty_range = DirtyRange { first_dirty, upto, clean_bytes, dirty_bytes, overdue };
+        Ok(dirty_range.is_due(&self.config).then_some(dirty_range))
     }
 
-    /// Begins the cleaning of what [`Log::dirt`] found under the same lock.
-    pub fn begin_cleaning(&mut self, dirt: Dirt) -> Assignment {
+    /// Begins the cleaning of what [`Log::dirty_range`] found under the same lock.
+    pub fn begin_cleaning(&mut self, dirty_range: DirtyRange) -> Assignment {
         self.abort_cleaning();
         let aborted = Arc::new(AtomicBool::new(false));
         self.cleaning = Some(Arc::clone(&aborted));
-        let pieces = self.pieces(dirt.upto);
+        let pieces = self.pieces(dirty_range.upto);
         Assignment {
-            dirt,
+            dirty_range,
             config: Arc::clone(&self.config),
             pieces,
             holds_tombstones: self.integrity.holds_tombstones,
@@ -192,11 +196,11 @@ impl Log {
     fn first_young(&mut self, from: Offset, active: Offset, now: Now) -> Result<Offset, LogError> {
         let lag = self.config.min_compaction_lag_ms;
         if lag > 0 {
-            let home = Home::of(&self.dir, &self.tp);
+            let paths = SegmentPaths::of(&self.dir, &self.tp);
             let at = self.segments.partition_point(|s| s.base <= from).saturating_sub(1);
             for segment in self.segments.iter_mut().skip(at).take_while(|s| s.base < active) {
-                let stamp = segment.max_stamp(home)?.0;
-                let stamp = if stamp >= 0 { stamp } else { segment.appended_ms(home)? };
+                let stamp = segment.max_stamp(paths)?.0;
+                let stamp = if stamp >= 0 { stamp } else { segment.appended_ms(paths)? };
                 if stamp > now.wall_ms.saturating_sub(lag) {
                     return Ok(segment.base);
                 }
@@ -211,11 +215,11 @@ impl Log {
         if before <= 0 {
             return Ok(false);
         }
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let at = self.segments.partition_point(|s| s.base <= from).saturating_sub(1);
         let closed = self.segments.len().saturating_sub(1);
         for segment in self.segments.iter_mut().take(closed).skip(at) {
-            if (1..before).contains(&segment.first_timestamp(home)?) {
+            if (1..before).contains(&segment.first_timestamp(paths)?) {
                 return Ok(true);
             }
         }
@@ -233,12 +237,12 @@ impl Log {
         if work.is_aborted() {
             return Ok(None);
         }
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let found = self.segments.binary_search_by_key(&base, |s| s.base).ok();
         let Some(segment) = found.and_then(|at| self.segments.get_mut(at)) else {
             return Ok(None);
         };
-        let mut walk = segment.walk(home, from)?;
+        let mut walk = segment.walk(paths, from)?;
         walk.check_crc_from(base);
         walk.expect_bytes(usize::MAX);
         Ok(Some(walk))
@@ -254,9 +258,9 @@ impl Log {
     ) -> Result<(), LogError> {
         let matters = !work.is_aborted() && hole.offsets.end > self.log_start;
         let Some(at) = self.segment_at(base).filter(|_| matters) else { return Ok(()) };
-        let home = Home::of(&self.dir, &self.tp);
-        let error = hole.error(home, base);
-        self.segments[at].add_hole(home, hole)?;
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        let error = hole.error(paths, base);
+        self.segments[at].add_hole(paths, hole)?;
         Err(error)
     }
 
@@ -286,7 +290,7 @@ impl Log {
             return Ok(None);
         }
         let path = self.path_with(base, suffix, names::CLEANED);
-        let file = Home::of(&self.dir, &self.tp).create(&path);
+        let file = SegmentPaths::of(&self.dir, &self.tp).create(&path);
         file.map(Some).map_err(|e| self.fault("creating", &path, e))
     }
 
@@ -357,11 +361,11 @@ impl Log {
             }
         }
         // From here on a start would complete it, and so must this.
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let mut replaced = self.segments.drain(range).collect::<Vec<_>>();
         let created_ms = replaced.first().map_or(now.wall_ms, |s| s.created_ms);
-        let appended_ms = replaced.last_mut().map(|s| s.appended_ms(home)).transpose()?;
-        let mut paths = Vec::new();
+        let appended_ms = replaced.last_mut().map(|s| s.appended_ms(paths)).transpose()?;
+        let mut removals = Vec::new();
         for segment in &mut replaced {
             segment.close_files(self.dir.files());
             if !segment.holes().is_empty() && segment.size > 0 {
@@ -376,7 +380,7 @@ impl Log {
                 let from = self.path_with(segment.base, suffix, "");
                 let to = self.path_with(segment.base, suffix, names::DELETED);
                 if self.rename_for_good(&from, &to)? {
-                    paths.push(to);
+                    removals.push(to);
                 }
             }
         }
@@ -401,11 +405,11 @@ impl Log {
         if let Some(old) = replaced.first_mut() {
             segment.inherit_holes(old);
         }
-        let summarized = segment.update_summary(home);
+        let summarized = segment.update_summary(paths);
         self.segments.insert(first, segment);
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let due = now.mono.after_ms(self.config.file_delete_delay_ms);
-        self.dir.schedule_files(&permit, paths, due);
+        self.dir.schedule_files(&permit, removals, due);
         summarized.map(|()| true)
     }
 
@@ -434,11 +438,11 @@ impl Log {
     }
 
     /// The partition's directory, whose entries a swap has changed.
-    pub(in crate::log) fn folder_to_sync(&self) -> (Arc<LogDir>, PathBuf) {
-        (Arc::clone(&self.dir), self.folder())
+    pub(in crate::log) fn dir_to_sync(&self) -> (Arc<LogDir>, PathBuf) {
+        (Arc::clone(&self.dir), self.partition_dir())
     }
 
     fn path_with(&self, base: Offset, suffix: &str, tail: &str) -> PathBuf {
-        self.folder().join(format!("{}{tail}", names::file(base, suffix)))
+        self.partition_dir().join(format!("{}{tail}", names::file(base, suffix)))
     }
 }

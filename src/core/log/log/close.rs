@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::{
-    Home, Log, Presence,
+    Log, Presence, SegmentPaths,
     flush::{FlushMark, Scope},
 };
 use crate::{
@@ -62,7 +62,9 @@ impl Log {
     /// # Errors
     /// `Full`, `Io`, `Offline`.
     pub fn begin_close(&mut self) -> Result<Option<Closing>, LogError> {
-        if self.presence != Presence::Loaded || !self.dir.is_on_volume([self.folder()].iter()) {
+        if self.presence != Presence::Loaded
+            || !self.dir.is_on_volume([self.partition_dir()].iter())
+        {
             return Ok(None);
         }
         self.abort_cleaning();
@@ -73,7 +75,7 @@ impl Log {
         let epochs = is_due.then(|| self.epochs.text());
         if let Some(text) = &epochs {
             let path = self.unsynced_epochs();
-            let file = Home::of(&self.dir, &self.tp).create(&path);
+            let file = SegmentPaths::of(&self.dir, &self.tp).create(&path);
             file.and_then(|file| file.write_all_at(&[text.as_bytes()], 0))
                 .map_err(|e| self.fault("writing", &path, e))?;
         }
@@ -90,7 +92,7 @@ impl Log {
         if closing.epochs.is_none() {
             return Ok(());
         }
-        let (from, to) = (self.unsynced_epochs(), self.folder().join(names::EPOCHS));
+        let (from, to) = (self.unsynced_epochs(), self.partition_dir().join(names::EPOCHS));
         if !self.is_unchanged(closing) {
             // The next load removes it otherwise.
             _ = self.dir.fs().remove_file(&from);
@@ -132,7 +134,7 @@ impl Log {
 
     /// Not the name that `write_atomic` uses: a flush may write the epoch file between the steps.
     fn unsynced_epochs(&self) -> PathBuf {
-        self.folder().join(format!("{}.closing{}", names::EPOCHS, names::TMP))
+        self.partition_dir().join(format!("{}.closing{}", names::EPOCHS, names::TMP))
     }
 
     fn closed_entry(&mut self) -> Result<Option<CleanEntry>, LogError> {
@@ -149,11 +151,11 @@ impl Log {
     }
 
     fn seal_all(&mut self) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let last = self.segments.len().saturating_sub(1);
         for (at, segment) in self.segments.iter_mut().enumerate() {
             if at == last || !segment.is_stored() {
-                segment.seal(home)?;
+                segment.seal(paths)?;
             }
         }
         Ok(())
@@ -162,12 +164,12 @@ impl Log {
     fn check_complete(&self) -> Result<(), LogError> {
         let unstored = self.segments.iter().any(|s| !s.is_stored());
         if unstored || self.epochs.unsaved_from() < self.end {
-            return Err(LogError::Full(format!("closing {}", self.folder().display())));
+            return Err(LogError::Full(format!("closing {}", self.partition_dir().display())));
         }
         Ok(())
     }
 
-    /// Without producers, now and before, there is nothing to remember: the summaries tell that to
+    /// Without producers, now and before, there is nothing to remember: the summaries show that to
     /// a clean start. Where they cannot, the snapshot saves it a replay.
     fn snapshot_at_close(&mut self) -> Result<(), LogError> {
         if self.producers.len() > 0 || self.may_have_producers() || !self.snapshots()?.is_empty() {

@@ -18,7 +18,10 @@ impl Log {
     }
 
     pub(super) fn detached(&self) -> LogError {
-        LogError::Offline { path: self.folder(), reason: "the replica was removed".to_owned() }
+        LogError::Offline {
+            path: self.partition_dir(),
+            reason: "the replica was removed".to_owned(),
+        }
     }
 }
 

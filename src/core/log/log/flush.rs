@@ -1,13 +1,13 @@
 //! Making a log durable. The slow part, the syncs, is a [`FlushTicket`] that needs no access to
 //! the log, so that appends go on meanwhile; whoever ran it reports back with [`Log::flushed`].
 //!
-//! In the active segment only batches are synced: recovery makes the rest anew from the recovery
+//! In the active segment only batches are synced: recovery rebuilds the rest from the recovery
 //! point on. So the recovery point never passes a closed segment whose indexes are not durable,
-//! nor a leader epoch that the epoch file does not tell.
+//! nor a leader epoch that the epoch file does not record.
 
 use std::{path::PathBuf, sync::Arc};
 
-use super::{Home, Log, Presence};
+use super::{Log, Presence, SegmentPaths};
 use crate::{
     base::{Now, Offset},
     log::{dir::LogDir, error::LogError, files::FileRef, names, segment::Segment},
@@ -56,7 +56,7 @@ pub struct FlushTicket {
     pub(in crate::log) log_id: u64,
     dir: Arc<LogDir>,
     files: Vec<Unsynced>,
-    folders: Vec<PathBuf>,
+    dirs: Vec<PathBuf>,
 }
 
 impl FlushTicket {
@@ -67,27 +67,27 @@ impl FlushTicket {
     pub fn sync(&self) -> Result<FlushMark, LogError> {
         match self.is_journaled() {
             true => self.dir.commit_journal()?,
-            false => self.dir.sync_files(&self.files, &self.folders)?,
+            false => self.dir.sync_files(&self.files, &self.dirs)?,
         }
         Ok(self.mark)
     }
 
     /// Whether it needs only a commit of the journal.
     pub(in crate::log) fn is_journaled(&self) -> bool {
-        self.files.is_empty() && self.folders.is_empty()
+        self.files.is_empty() && self.dirs.is_empty()
     }
 
     /// Whether a sync of the directory's file system covers it.
     pub(in crate::log) fn is_on_volume(&self) -> bool {
-        self.dir.is_on_volume(self.files.iter().map(|file| &file.path).chain(&self.folders))
+        self.dir.is_on_volume(self.files.iter().map(|file| &file.path).chain(&self.dirs))
     }
 
     pub(in crate::log) fn files(&self) -> &[Unsynced] {
         &self.files
     }
 
-    pub(in crate::log) fn folders(&self) -> &[PathBuf] {
-        &self.folders
+    pub(in crate::log) fn dirs(&self) -> &[PathBuf] {
+        &self.dirs
     }
 
     pub(in crate::log) fn dir(&self) -> &Arc<LogDir> {
@@ -134,7 +134,7 @@ impl Log {
         self.end - self.flushed
     }
 
-    /// Whether `flush.messages` or `flush.ms` asks for a flush.
+    /// Whether `flush.messages` or `flush.ms` requires a flush.
     #[must_use]
     pub fn flush_due(&self, now: Now) -> bool {
         let unflushed = self.unflushed_messages();
@@ -247,7 +247,8 @@ impl Log {
             self.save_epochs(upto, all)?;
         }
         let is_journaled = !entries && !indexes && !all && self.is_journaled();
-        let (mut files, small) = (Vec::new(), |name: &str| Unsynced::at(self.folder().join(name)));
+        let (mut files, small) =
+            (Vec::new(), |name: &str| Unsynced::at(self.partition_dir().join(name)));
         // Before any record: without its id, a log is taken for that of a later topic of its name.
         files.extend((entries || all).then(|| small(names::PARTITION_METADATA)));
         files.extend(all.then(|| small(&names::file(self.end, names::SNAPSHOT))));
@@ -255,16 +256,16 @@ impl Log {
             files.append(&mut self.data_files(upto));
         }
         files.append(&mut self.index_files(all)?);
-        let mut folders = Vec::new();
+        let mut dirs = Vec::new();
         if entries || all {
-            folders.push(self.folder());
-            folders.push(self.dir.path().to_owned());
+            dirs.push(self.partition_dir());
+            dirs.push(self.dir.path().to_owned());
         }
-        if files.is_empty() && folders.is_empty() && !is_journaled {
+        if files.is_empty() && dirs.is_empty() && !is_journaled {
             return Ok(None);
         }
         let (log_id, dir) = (self.id, Arc::clone(&self.dir));
-        Ok(Some(FlushTicket { mark: self.mark(upto, scope), log_id, dir, files, folders }))
+        Ok(Some(FlushTicket { mark: self.mark(upto, scope), log_id, dir, files, dirs }))
     }
 
     pub(super) fn mark(&self, upto: Offset, scope: Scope) -> FlushMark {
@@ -284,17 +285,17 @@ impl Log {
     /// The batches' files that hold offsets from the flushed one up to `upto`.
     fn data_files(&self, upto: Offset) -> Vec<Unsynced> {
         let first = self.segment_at(self.flushed).unwrap_or(0);
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         self.segments
             .iter()
             .skip(first)
             .take_while(|s| s.base < upto)
-            .map(|s| s.data_file(home))
+            .map(|s| s.data_file(paths))
             .collect()
     }
 
     fn index_files(&mut self, all: bool) -> Result<Vec<Unsynced>, LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let last = self.segments.len().saturating_sub(1);
         let mut out = Vec::new();
         if !all && !self.closed_unsynced {
@@ -304,9 +305,9 @@ impl Log {
             if segment.index_unsynced && (at < last || all) {
                 // A full disk may have kept a part of it in memory until now.
                 if !segment.is_stored() {
-                    segment.seal(home)?;
+                    segment.seal(paths)?;
                 }
-                out.append(&mut segment.index_files(home));
+                out.append(&mut segment.index_files(paths));
             }
         }
         Ok(out)
@@ -319,8 +320,8 @@ impl Log {
         if self.epochs.unsaved_from() >= upto && !(all && self.epochs.is_stale()) {
             return Ok(());
         }
-        Home::of(&self.dir, &self.tp).restore_folder()?;
-        let path = self.folder().join(names::EPOCHS);
+        SegmentPaths::of(&self.dir, &self.tp).restore_dir()?;
+        let path = self.partition_dir().join(names::EPOCHS);
         match self.dir.write_atomic(&path, &self.epochs.text()) {
             Ok(()) => self.epochs.saved(),
             Err(LogError::Full(_)) => {}

@@ -1,7 +1,7 @@
 //! Which batches of a log are in its directory's journal (`dir/journal`), and whether a commit of
 //! that therefore flushes the log.
 
-use super::{Home, Log};
+use super::{Log, SegmentPaths};
 use crate::{base::Offset, log::dir::journal::Anchor, record::BatchHeader};
 
 /// A larger write is not copied: that would cost more than the segment's own sync.
@@ -59,7 +59,7 @@ impl Log {
             pays && place == (active.base, active.size, self.end, rewrites)
         });
         let generation = continued.and_then(|run| {
-            let segment = || active.data_file(Home::of(&self.dir, &self.tp));
+            let segment = || active.data_file(SegmentPaths::of(&self.dir, &self.tp));
             self.dir.journal_batch(&journaled.partition, &run.last, batch, run.generation, segment)
         });
         let from = generation.and(continued).map_or(end, |run| run.from);

@@ -10,8 +10,8 @@ pub(super) mod clean;
 pub(super) mod close;
 mod detach;
 pub(super) mod flush;
-mod home;
 mod journaled;
+mod paths;
 pub(super) mod read;
 mod recent;
 pub(super) mod retention;
@@ -26,7 +26,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-pub(super) use self::home::Home;
+pub(super) use self::paths::SegmentPaths;
 use self::{journaled::Journaled, recent::Recent};
 use super::{
     dir::{LogDir, state::CleanEntry},
@@ -106,7 +106,7 @@ pub struct Log {
     pub(super) flushed: Offset,
     /// Everything below survives a power cut and needs no scan, indexes and epochs included.
     pub(super) recovery_point: Offset,
-    /// The recovery point that the checkpoint file may tell.
+    /// The recovery point that the checkpoint file may record.
     pub(super) checkpointed: Offset,
     pub(super) last_flush_ms: i64,
     /// Bytes of all segments while they are not loaded.
@@ -248,7 +248,7 @@ impl Log {
         &self.tp
     }
 
-    /// The topic's id, if the controller or the directory told it.
+    /// The topic's id, if the controller or the directory supplied it.
     #[must_use]
     pub fn topic_id(&self) -> Option<Uuid> {
         self.topic_id
@@ -311,7 +311,7 @@ impl Log {
     ///
     /// # Errors
     /// `Io` or `Offline` if the log must first be loaded.
-    pub fn active_base(&mut self, now: Now) -> Result<Offset, LogError> {
+    pub(crate) fn active_base(&mut self, now: Now) -> Result<Offset, LogError> {
         self.load(now)?;
         Ok(self.segments.last().map_or(self.end, |s| s.base))
     }
@@ -329,7 +329,7 @@ impl Log {
 
     /// Records that `epoch` began at the log end: what a new leader does before its first append
     /// (facts: KIP-101). Kept in memory until data of the epoch is flushed: without data the entry
-    /// tells nothing that a restart must know. Reads nothing, so that leading thousands
+    /// holds nothing that a restart must know. Reads nothing, so that leading thousands
     /// of partitions at a start is cheap.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         if self.presence == Presence::Deferred {
@@ -401,8 +401,8 @@ impl Log {
     }
 
     /// The producer wants to write into a transaction: `Some` if the transaction's coordinator must
-    /// be asked first, and then the batch comes with it; `None` if the transaction is open here
-    /// (`UnifiedLog.maybeStartTransactionVerification`). `bumps_epoch` tells of a producer that
+    /// be queried first, and then the batch comes with it; `None` if the transaction is open here
+    /// (`UnifiedLog.maybeStartTransactionVerification`). `bumps_epoch` marks a producer that
     /// takes a new epoch for each transaction; `sequence` is that of its first record, or -1.
     ///
     /// # Errors
@@ -463,9 +463,9 @@ impl Log {
         }
         self.dir.check()?;
         self.recent.clear();
-        let home = Home::of(&self.dir, &self.tp);
-        active.store_heavy(home)?;
-        if self.config.preallocate { Ok(()) } else { active.trim(home) }
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        active.store_heavy(paths)?;
+        if self.config.preallocate { Ok(()) } else { active.trim(paths) }
     }
 
     /// Lets go of every open file: before the directory is renamed or given up.
@@ -501,8 +501,8 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn folder(&self) -> PathBuf {
-        self.dir.folder(&self.tp)
+    pub(super) fn partition_dir(&self) -> PathBuf {
+        self.dir.partition_dir(&self.tp)
     }
 
     pub(super) fn fault(&self, doing: &str, at: &Path, e: std::io::Error) -> LogError {
@@ -516,7 +516,7 @@ impl Log {
         let written = match (self.adopt_topic_id(on_disk), on_disk) {
             (Ok(()), Some(_)) => Ok(()),
             // A missing directory is reported when the segments are not found.
-            (Ok(()), None) => self.make_folder(),
+            (Ok(()), None) => self.ensure_dir(),
             (Err(mismatch), Some(found)) if self.integrity.expected.is_topic_id_certain => {
                 tracing::error!(
                     partition = %self.tp,
@@ -525,7 +525,7 @@ impl Log {
                 let mut unique = found;
                 unique.0[..8].copy_from_slice(&now.wall_ms.to_be_bytes());
                 self.dir.keep_as_stray(&self.tp, unique)?;
-                self.make_folder()
+                self.ensure_dir()
             }
             (Err(mismatch), _) => Err(mismatch),
         };
@@ -538,7 +538,7 @@ impl Log {
     fn adopt_topic_id(&mut self, on_disk: Option<Uuid>) -> Result<(), LogError> {
         match (self.topic_id, on_disk) {
             (Some(expected), Some(found)) if expected != found => {
-                Err(LogError::InconsistentTopicId { path: self.folder(), expected, found })
+                Err(LogError::InconsistentTopicId { path: self.partition_dir(), expected, found })
             }
             (expected, found) => {
                 self.topic_id = expected.or(found);
@@ -549,20 +549,23 @@ impl Log {
 
     /// Makes the partition's directory with `partition.metadata`, which comes before any data: a
     /// directory without it could be taken for another topic of the same name.
-    pub(super) fn make_folder(&mut self) -> Result<(), LogError> {
-        let folder = self.folder();
+    pub(super) fn ensure_dir(&mut self) -> Result<(), LogError> {
+        let partition_dir = self.partition_dir();
         if let Some(topic_id) = self.topic_id {
             super::dir::created::record(&self.dir, self.id, topic_id, self.tp.partition);
         }
         self.dir.add_stored(self.id, &self.tp);
-        self.dir.fs().create_dir_all(&folder).map_err(|e| self.fault("making", &folder, e))?;
+        self.dir
+            .fs()
+            .create_dir_all(&partition_dir)
+            .map_err(|e| self.fault("making", &partition_dir, e))?;
         self.write_topic_id()
     }
 
     pub(super) fn write_topic_id(&mut self) -> Result<(), LogError> {
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let Some(id) = self.topic_id else { return Ok(()) };
-        let path = self.folder().join(names::PARTITION_METADATA);
+        let path = self.partition_dir().join(names::PARTITION_METADATA);
         let text = format!("version: 0\ntopic_id: {id}\n");
         let file = self.dir.fs().open(&path, OpenMode::Truncate);
         file.and_then(|f| f.write_all_at(&[text.as_bytes()], 0))

@@ -3,7 +3,7 @@
 //! that were appended or verified a moment ago.
 
 use super::{
-    Home, Log,
+    Log, SegmentPaths,
     verified::{Cursor, SKIPPED_MAX, Skipped},
 };
 use crate::{
@@ -19,7 +19,7 @@ pub struct ReadSlices {
     pub slices: Vec<FileSlice>,
     /// Bytes of all slices.
     pub bytes: usize,
-    /// Base offset of the first batch, which may lie below what was asked for.
+    /// Base offset of the first batch, which may lie below the requested one.
     pub base_offset: Offset,
     /// Every record of the slices lies below this offset: the bound for aborted transactions.
     pub upper: Offset,
@@ -174,22 +174,22 @@ impl Log {
         self.dir.check()?;
         self.load(now)?;
         let first = self.segment_at(from).unwrap_or(0);
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
+        let paths = SegmentPaths { may_wait, ..SegmentPaths::of(&self.dir, &self.tp) };
         let mut segments = self.segments.iter_mut().skip(first).peekable();
         while let Some(segment) = segments.next() {
-            if segment.max_stamp(home)?.0 < timestamp {
+            if segment.max_stamp(paths)?.0 < timestamp {
                 // The timestamps of lost batches are unknown, but hardly above those that follow them.
                 if segment.holes().is_empty() || segment.contents.complete {
                     continue;
                 }
                 let later =
-                    segments.peek_mut().map(|next| next.first_timestamp(home)).transpose()?;
+                    segments.peek_mut().map(|next| next.first_timestamp(paths)).transpose()?;
                 if later.is_some_and(|later| (0..timestamp).contains(&later)) {
                     continue;
                 }
             }
-            if let Some((pos, header)) = segment.locate_timestamp(home, timestamp, from)? {
-                let file = segment.log_file(home)?;
+            if let Some((pos, header)) = segment.locate_timestamp(paths, timestamp, from)? {
+                let file = segment.log_file(paths)?;
                 let slice = FileSlice { file, pos, len: header.size };
                 return Ok(Some(FoundBatch { header, slice }));
             }
@@ -209,10 +209,10 @@ impl Log {
     ) -> Result<Option<FoundBatch>, LogError> {
         self.dir.check()?;
         self.load(now)?;
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
+        let paths = SegmentPaths { may_wait, ..SegmentPaths::of(&self.dir, &self.tp) };
         let mut best = None;
         for (at, segment) in self.segments.iter_mut().enumerate() {
-            let stamp = segment.max_stamp(home)?;
+            let stamp = segment.max_stamp(paths)?;
             // Of equal timestamps the first counts.
             if stamp.0 >= 0 && best.is_none_or(|(_, b): (usize, (i64, Offset))| stamp.0 > b.0) {
                 best = Some((at, stamp));
@@ -220,8 +220,8 @@ impl Log {
         }
         let Some((at, (_, offset))) = best else { return Ok(None) };
         let segment = &mut self.segments[at];
-        let Some((pos, header)) = segment.locate(home, offset)? else { return Ok(None) };
-        let file = segment.log_file(home)?;
+        let Some((pos, header)) = segment.locate(paths, offset)? else { return Ok(None) };
+        let file = segment.log_file(paths)?;
         Ok(Some(FoundBatch { header, slice: FileSlice { file, pos, len: header.size } }))
     }
 
@@ -231,10 +231,10 @@ impl Log {
     /// `Io`, `Offline`.
     pub fn max_timestamp(&mut self, now: Now) -> Result<i64, LogError> {
         self.load(now)?;
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let mut max = -1;
         for segment in &mut self.segments {
-            max = max.max(segment.max_stamp(home)?.0);
+            max = max.max(segment.max_stamp(paths)?.0);
         }
         Ok(max)
     }
@@ -251,13 +251,13 @@ impl Log {
         offset: Offset,
         may_wait: bool,
     ) -> Result<Option<(Offset, u64, u64)>, LogError> {
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
+        let paths = SegmentPaths { may_wait, ..SegmentPaths::of(&self.dir, &self.tp) };
         let active = at + 1 == self.segments.len();
         let segment = &mut self.segments[at];
         if active && let Some(found) = self.recent.find(offset, segment.size) {
             return Ok(Some(found));
         }
-        let found = segment.locate(home, offset)?;
+        let found = segment.locate(paths, offset)?;
         Ok(found.map(|(pos, h)| (h.base_offset, pos, pos + h.size as u64)))
     }
 
@@ -285,8 +285,8 @@ impl Log {
             let upper = base_offset;
             return Ok(ReadSlices { base_offset, upper, available, ..ReadSlices::default() });
         }
-        let home = Home::of(&self.dir, &self.tp);
-        let file = self.segments[at].log_file(home)?;
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        let file = self.segments[at].log_file(paths)?;
         let len = usize::try_from(end - pos).unwrap_or(usize::MAX);
         let slices = vec![FileSlice { file, pos, len }];
         Ok(ReadSlices { slices, bytes: len, base_offset, upper, available: available.max(len) })
@@ -322,17 +322,17 @@ impl Log {
         {
             return Ok((cut, offset));
         }
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
+        let paths = SegmentPaths { may_wait, ..SegmentPaths::of(&self.dir, &self.tp) };
         let segment = &mut self.segments[at];
-        if let Some((cut, last)) = segment.boundary(home, limit)?
+        if let Some((cut, last)) = segment.boundary(paths, limit)?
             && cut > pos
         {
             return Ok((cut, last));
         }
-        let mut walk = segment.walk(home, from)?;
+        let mut walk = segment.walk(paths, from)?;
         walk.check_crc_from(Offset::MAX);
         let mut fit = (pos, upper);
-        while let Some(Item::Batch(pos, h)) = segment.step(home, &mut walk)? {
+        while let Some(Item::Batch(pos, h)) = segment.step(paths, &mut walk)? {
             if h.last_offset() < from {
                 continue;
             }
@@ -407,16 +407,16 @@ mod tests {
         }
         fs.fail_always(crate::testing::fs::Op::Read, "", std::io::ErrorKind::Other);
         let size = log.size() / 4;
-        let got = log.read(3, 8, 1 << 20, true, at(0)).unwrap();
-        assert_eq!((got.base_offset, got.bytes as u64, got.upper), (2, size * 3, 8));
-        let got = log.read(2, 6, 1 << 20, true, at(0)).unwrap();
-        assert_eq!((got.bytes as u64, got.upper), (size * 2, 6), "below the bound");
-        let got = log.read(2, 7, 1 << 20, true, at(0)).unwrap();
-        assert_eq!(got.bytes as u64, size * 2, "not a batch that reaches over it");
-        let got = log.read(0, 8, size as usize * 2 + 5, true, at(0)).unwrap();
-        assert_eq!((got.bytes as u64, got.upper), (size * 2, 4), "whole batches");
-        let got = log.read(0, 8, 3, true, at(0)).unwrap();
-        assert_eq!(got.bytes as u64, size, "at least one");
+        let received = log.read(3, 8, 1 << 20, true, at(0)).unwrap();
+        assert_eq!((received.base_offset, received.bytes as u64, received.upper), (2, size * 3, 8));
+        let received = log.read(2, 6, 1 << 20, true, at(0)).unwrap();
+        assert_eq!((received.bytes as u64, received.upper), (size * 2, 6), "below the bound");
+        let received = log.read(2, 7, 1 << 20, true, at(0)).unwrap();
+        assert_eq!(received.bytes as u64, size * 2, "not a batch that reaches over it");
+        let received = log.read(0, 8, size as usize * 2 + 5, true, at(0)).unwrap();
+        assert_eq!((received.bytes as u64, received.upper), (size * 2, 4), "whole batches");
+        let received = log.read(0, 8, 3, true, at(0)).unwrap();
+        assert_eq!(received.bytes as u64, size, "at least one");
         assert_eq!(log.read(0, 8, 3, false, at(0)).unwrap().bytes, 0);
         assert_eq!(log.read(8, 8, 99, true, at(0)).unwrap().bytes, 0);
         let beyond = log.read(9, 99, 99, true, at(0));
@@ -439,9 +439,9 @@ mod tests {
             slice.file.prefetch(slice.pos, slice.len).unwrap();
             assert!(format!("{:?}", slice.file).contains(part), "{slice:?}");
         }
-        let got = log.read_if(false, 101, 400, 500, true, at(0)).unwrap();
-        assert_eq!((got.base_offset, got.bytes), (wanted.base_offset, wanted.bytes));
-        assert_eq!(got.slices[0].pos, wanted.slices[0].pos);
+        let received = log.read_if(false, 101, 400, 500, true, at(0)).unwrap();
+        assert_eq!((received.base_offset, received.bytes), (wanted.base_offset, wanted.bytes));
+        assert_eq!(received.slices[0].pos, wanted.slices[0].pos);
 
         append(&mut log, &Batch::of(2, 50, 200).by(7, 0, 0).in_txn(), 200).unwrap();
         append(&mut log, &Batch::marker(7, 0, false, 201), 201).unwrap();

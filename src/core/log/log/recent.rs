@@ -1,4 +1,4 @@
-//! Where the last batches of the active segment are: what readers at the tail ask for, answered
+//! Where the last batches of the active segment are: what readers at the tail request, served
 //! without touching a file.
 
 use std::collections::VecDeque;

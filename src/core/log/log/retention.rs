@@ -4,7 +4,7 @@
 //! Unlike Kafka, a timestamp in the future does not keep a segment for ever: such a segment is as
 //! old as its last append or its newest record that is not in the future, whichever is later.
 
-use super::{Home, Log};
+use super::{Log, SegmentPaths};
 use crate::{
     base::{Mutant, Now, Offset, mutant},
     log::{
@@ -35,7 +35,7 @@ pub struct Expired {
     pub segments: usize,
     /// Their bytes of batches.
     pub bytes: u64,
-    /// What asked for the last of them.
+    /// Why the last was deleted.
     pub reason: DeletionReason,
     /// The log start offset after it.
     pub log_start: Offset,
@@ -58,8 +58,8 @@ struct Bounds {
     now_ms: i64,
 }
 
-/// How many segments go, and why. `age_of` tells when a segment was last appended to, in
-/// milliseconds, and is only asked as far as needed.
+/// How many segments go, and why. `age_of` gives a segment's last append time, in
+/// milliseconds, and is only called as far as needed.
 fn plan<E>(
     views: &[View],
     config: &LogConfig,
@@ -102,32 +102,32 @@ fn plan<E>(
 /// The time from which the age of `segment` counts.
 pub(super) fn newest_ms(
     segment: &mut Segment,
-    home: Home<'_>,
+    paths: SegmentPaths<'_>,
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<i64, LogError> {
     let retention_ms = if config.retention_ms < 0 { i64::MAX } else { config.retention_ms };
     let present = now_ms.saturating_add(retention_ms.min(CLOCK_SKEW_MAX_MS));
-    let (timestamp, _) = segment.max_stamp(home)?;
+    let (timestamp, _) = segment.max_stamp(paths)?;
     if (0..=present).contains(&timestamp) {
         return Ok(timestamp);
     }
-    let mut newest = segment.appended_ms(home)?;
+    let mut newest = segment.appended_ms(paths)?;
     if timestamp < 0 || now_ms.saturating_sub(newest) <= config.retention_ms {
         return Ok(newest);
     }
     // The append time comes from a clock or a file time that may have been wrong, so it cannot
     // condemn the other records.
-    let (mut walk, mut records) = (segment.walk(home, segment.base)?, Retainer::default());
+    let (mut walk, mut records) = (segment.walk(paths, segment.base)?, Retainer::default());
     walk.check_crc_from(Offset::MAX);
-    while let Some((pos, h)) = segment.next_readable(home, &mut walk)? {
+    while let Some((pos, h)) = segment.next_readable(paths, &mut walk)? {
         if h.max_timestamp <= present {
             newest = newest.max(h.max_timestamp);
         } else if !h.is_log_append_time() {
             let body = walk
                 .body(pos, &h)
-                .map_err(|e| home.fault("reading", segment.base, names::LOG, e))?;
-            let limit = Rules::STORED_INFLATED_BYTES_MAX;
+                .map_err(|e| paths.fault("reading", segment.base, names::LOG, e))?;
+            let limit = Rules::STORED_DECOMPRESSED_BYTES_MAX;
             let read = records.walk(&h, body, limit, |record| {
                 let at = h.base_timestamp.saturating_add(record.timestamp_delta);
                 if at <= present {
@@ -157,9 +157,9 @@ impl Log {
         self.expire(read_back.end, Some(read_back), now)
     }
 
-    /// Deletes the segments that settings and log start offset no longer ask for, never beyond
+    /// Deletes the segments that settings and log start offset no longer retain, never beyond
     /// `high_watermark`. If all go, an empty one is begun first. Their files vanish after
-    /// `file.delete.delay.ms`, by [`LogDir::remove_due`](crate::log::LogDir::remove_due).
+    /// `file.delete.delay.ms`, by [`LogDir::remove_some`](crate::log::LogDir::remove_some).
     ///
     /// For a tiered log, the caller lowers `high_watermark` to where the total retention ends.
     ///
@@ -183,16 +183,16 @@ impl Log {
         self.load(now)?;
         let views = self.views();
         let bounds = Bounds { log_start: self.log_start, high_watermark, now_ms: now.wall_ms };
-        let (home, segments) = (Home::of(&self.dir, &self.tp), &mut self.segments);
+        let (paths, segments) = (SegmentPaths::of(&self.dir, &self.tp), &mut self.segments);
         let planned = plan(&views, &self.config, bounds, |at| {
-            let newest = newest_ms(&mut segments[at], home, &self.config, now.wall_ms)?;
+            let newest = newest_ms(&mut segments[at], paths, &self.config, now.wall_ms)?;
             if segments[at].holes().is_empty() || segments[at].contents.complete {
                 return Ok(newest);
             }
             // Lost batches have unknown timestamps: they expire with the records after them.
             match segments.get_mut(at + 1) {
-                Some(next) => Ok(newest_ms(next, home, &self.config, now.wall_ms)?
-                    .max(segments[at].max_stamp(home)?.0.min(newest))),
+                Some(next) => Ok(newest_ms(next, paths, &self.config, now.wall_ms)?
+                    .max(segments[at].max_stamp(paths)?.0.min(newest))),
                 None => Ok::<_, LogError>(now.wall_ms),
             }
         })?;
@@ -244,8 +244,8 @@ mod tests {
 
     fn run(config: &LogConfig, log_start: i64, hw: i64, ages: &[i64]) -> Option<(usize, char)> {
         let bounds = Bounds { log_start, high_watermark: hw, now_ms: 10 * DAY };
-        let got = plan(&views(ages.len()), config, bounds, |at| Ok::<_, ()>(ages[at])).unwrap();
-        got.map(|(n, reason)| {
+        let actual = plan(&views(ages.len()), config, bounds, |at| Ok::<_, ()>(ages[at])).unwrap();
+        actual.map(|(n, reason)| {
             let c = match reason {
                 DeletionReason::LogStart => 'o',
                 DeletionReason::Size => 's',
@@ -286,7 +286,7 @@ mod tests {
         let mut v = views(2);
         v[1].size = 0;
         let bounds = Bounds { log_start: 0, high_watermark: 99, now_ms: 10 * DAY };
-        let got = plan(&v, &config(1, -1), bounds, |_| Ok::<_, ()>(0)).unwrap();
-        assert_eq!(got, Some((1, DeletionReason::Time)));
+        let actual = plan(&v, &config(1, -1), bounds, |_| Ok::<_, ()>(0)).unwrap();
+        assert_eq!(actual, Some((1, DeletionReason::Time)));
     }
 }

@@ -60,7 +60,7 @@ mod tests {
         log::{
             LogConfig,
             fixture::{append, at, new_log, sim, small},
-            log::Home,
+            log::SegmentPaths,
         },
         testing::batches::Batch,
     };
@@ -91,7 +91,7 @@ mod tests {
         assert_eq!(batches(&mut log, 1 << 20, 5000), 5);
 
         log.segments[1]
-            .log_file(Home::of(&log.dir, &log.tp))
+            .log_file(SegmentPaths::of(&log.dir, &log.tp))
             .unwrap()
             .set_len(size as u64)
             .unwrap();

@@ -1,7 +1,7 @@
 //! What tiered storage needs of a log: the segments that are not uploaded yet, what goes with them,
 //! and a new start where the remote segments end.
 
-use super::{Home, Log, retention::newest_ms};
+use super::{Log, SegmentPaths, retention::newest_ms};
 use crate::{
     base::{LeaderEpoch, Now, Offset},
     log::{
@@ -70,7 +70,7 @@ impl Log {
         }
         self.load(now)?;
         let (first, count) = (self.segment_at(from).unwrap_or(0), self.segments.len());
-        let (home, mut spans) = (Home::of(&self.dir, &self.tp), Vec::new());
+        let (paths, mut spans) = (SegmentPaths::of(&self.dir, &self.tp), Vec::new());
         for at in first..count {
             let end = self.segments.get(at + 1).map_or(self.end, |next| next.base);
             let segment = &mut self.segments[at];
@@ -78,14 +78,14 @@ impl Log {
                 continue;
             }
             let skipped = match segment.base < from {
-                true => match segment.locate(home, from) {
+                true => match segment.locate(paths, from) {
                     // Corruption stops the upload. Retention must go on, without counting too much.
                     Ok(None) | Err(LogError::Unreadable(_)) => segment.size,
                     found => found?.map_or(0, |(position, _)| position),
                 },
                 false => 0,
             };
-            let newest_ms = newest_ms(segment, home, &self.config, now.wall_ms)?;
+            let newest_ms = newest_ms(segment, paths, &self.config, now.wall_ms)?;
             let bytes = segment.size.saturating_sub(skipped);
             spans.push(Span { end, bytes, newest_ms, is_active: at + 1 == count });
         }
@@ -117,8 +117,9 @@ impl Log {
     /// # Errors
     /// `Io`, `Offline`.
     pub fn kafka_epochs(&self) -> Result<Option<Vec<(LeaderEpoch, Offset)>>, LogError> {
-        let text =
-            self.dir.read_text(&self.folder().join(names::KAFKA_EPOCHS), EPOCHS_BYTES_MAX)?;
+        let text = self
+            .dir
+            .read_text(&self.partition_dir().join(names::KAFKA_EPOCHS), EPOCHS_BYTES_MAX)?;
         Ok(text.and_then(|text| Epochs::parse(&text).ok()).map(|epochs| epochs.starts()))
     }
 
@@ -154,9 +155,10 @@ impl Log {
                 break;
             }
         }
-        let (home, at) = (Home::of(&self.dir, &self.tp), self.segment_at(from).unwrap_or(0));
+        let (paths, at) =
+            (SegmentPaths::of(&self.dir, &self.tp), self.segment_at(from).unwrap_or(0));
         for segment in self.segments.iter_mut().skip(at).take_while(|s| s.base < offset) {
-            producers.replay(segment, home, from, Offset::MAX, Taint::Producers)?;
+            producers.replay(segment, paths, from, Offset::MAX, Taint::Producers)?;
         }
         Ok(snapshot::encode(producers.iter()))
     }
@@ -195,7 +197,7 @@ impl Log {
         }
         producers.into_iter().for_each(|(id, entry)| self.producers.insert(id, entry));
         // No batch here could rebuild it.
-        let path = self.folder().join(names::file(self.end, names::SNAPSHOT));
+        let path = self.partition_dir().join(names::file(self.end, names::SNAPSHOT));
         let written = self.dir.fs().write_atomic(&path, &snapshot::encode(self.producers.iter()));
         written.map_err(|e| self.fault("writing", &path, e))
     }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::{Home, Log, Presence};
+use super::{Log, Presence, SegmentPaths};
 use crate::{
     base::{Now, Offset},
     log::{
@@ -16,7 +16,7 @@ use crate::{
 
 impl Log {
     /// Drops everything at or above `offset`: what a follower does that diverged from its leader.
-    /// A batch that holds `offset` in its middle goes as a whole. Tells whether
+    /// A batch that holds `offset` in its middle goes as a whole. Returns whether
     /// `recovery-point-offset-checkpoint` must be written now, as [`Log::checkpoint_due`] does.
     ///
     /// # Errors
@@ -42,17 +42,17 @@ impl Log {
         // The last goes first: a crash in between leaves no gap.
         let gone = self.segments.split_off(keep);
         if let Some(kept) = self.segments.last() {
-            Home::of(&self.dir, &self.tp).remove(kept.base, names::SUMMARY)?;
+            SegmentPaths::of(&self.dir, &self.tp).remove(kept.base, names::SUMMARY)?;
             self.entries_changed = self.entries_changed.wrapping_add(1);
         }
         if !gone.is_empty() {
             gone.into_iter().rev().try_for_each(|s| self.unlink(s, &permit))?;
             // Or a crash could bring them back behind what is appended next.
-            Home::of(&self.dir, &self.tp).sync_folder()?;
+            SegmentPaths::of(&self.dir, &self.tp).sync_dir()?;
         }
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let active = self.segments.last_mut();
-        let end = active.map_or(Ok(offset), |s| s.truncate(home, offset, &permit))?;
+        let end = active.map_or(Ok(offset), |s| s.truncate(paths, offset, &permit))?;
         self.recent.clear();
         self.closed_unsynced = true;
         self.truncations = self.truncations.wrapping_add(1);
@@ -70,7 +70,7 @@ impl Log {
 
     /// Drops everything and lets the next record have `offset`: what a follower does that fell
     /// behind its leader's log start. `log_start` may lie above `offset` where records were
-    /// deleted out of the middle of a batch. Tells whether the checkpoint must be written now.
+    /// deleted out of the middle of a batch. Returns whether the checkpoint must be written now.
     ///
     /// # Errors
     /// `Full` if the new segment cannot be made: the log is empty then, or as it was if it had no
@@ -87,9 +87,9 @@ impl Log {
         let is_new = self.presence == Presence::Absent;
         if is_new && offset > 0 {
             // Whoever counts this replica as being here must find it here after a power cut: the
-            // name of an empty segment tells. Without space for it the log stays where it was.
+            // name of an empty segment shows it. Without space for it the log stays where it was.
             self.begin(offset, now)?;
-            Home::of(&self.dir, &self.tp).sync_folder()?;
+            SegmentPaths::of(&self.dir, &self.tp).sync_dir()?;
             self.dir.sync_dir(self.dir.path())?;
         }
         self.forget_cleaning(offset);
@@ -119,7 +119,7 @@ impl Log {
             self.drop_snapshots(|_| true)?;
             // The name of the empty segment keeps the position over a restart.
             self.begin(offset, now)?;
-            Home::of(&self.dir, &self.tp).sync_folder()?;
+            SegmentPaths::of(&self.dir, &self.tp).sync_dir()?;
         }
         self.producers.clear_at(offset);
         Ok(self.checkpoint_due())
@@ -127,7 +127,7 @@ impl Log {
 
     /// Raises the log start offset: records below it can no longer be read (DeleteRecords,
     /// retention, a leader's log start). Segments go with [`Log::delete_expired`]. The caller has
-    /// checked it against the high watermark. Tells whether it moved.
+    /// checked it against the high watermark. Returns whether it moved.
     ///
     /// # Errors
     /// `OutOfRange` above the log end. `Io`, `Offline`.
@@ -182,27 +182,27 @@ impl Log {
     ) -> Result<(), LogError> {
         self.abort_cleaning();
         self.mark_start(self.segments.get(count).map_or(self.end, |s| s.base), self.log_start)?;
-        let mut paths = Vec::new();
+        let mut removals = Vec::new();
         for mut segment in self.segments.drain(..count) {
             segment.close_files(self.dir.files());
-            let home = Home::of(&self.dir, &self.tp);
+            let paths = SegmentPaths::of(&self.dir, &self.tp);
             for suffix in
                 [names::LOG, names::INDEX, names::TIME_INDEX, names::TXN_INDEX, names::SNAPSHOT]
             {
-                let from = home.path(segment.base, suffix);
+                let from = paths.path(segment.base, suffix);
                 let mut to = from.clone().into_os_string();
                 to.push(names::DELETED);
                 match self.dir.fs().rename(&from, to.as_ref()) {
-                    Ok(()) => paths.push(to.into()),
+                    Ok(()) => removals.push(to.into()),
                     Err(e) if is_missing(&e) => {}
                     Err(e) => return Err(self.dir.fault("renaming", &from, e)),
                 }
             }
-            home.remove(segment.base, names::SUMMARY)?;
+            paths.remove(segment.base, names::SUMMARY)?;
         }
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let due = now.mono.after_ms(self.config.file_delete_delay_ms);
-        self.dir.schedule_files(permit, paths, due);
+        self.dir.schedule_files(permit, removals, due);
         Ok(())
     }
 
@@ -215,7 +215,7 @@ impl Log {
     ) -> Result<(), LogError> {
         segment.close_files(self.dir.files());
         self.entries_changed = self.entries_changed.wrapping_add(1);
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         for suffix in [
             names::SUMMARY,
             names::CORRUPT,
@@ -224,7 +224,7 @@ impl Log {
             names::TXN_INDEX,
             names::LOG,
         ] {
-            let path = home.path(segment.base, suffix);
+            let path = paths.path(segment.base, suffix);
             permit.remove(&**self.dir.fs(), &path).map_err(|e| self.fault("removing", &path, e))?;
         }
         Ok(())
@@ -232,14 +232,14 @@ impl Log {
 
     /// The offsets of the snapshots on disk, rising.
     pub(in crate::log) fn snapshots(&self) -> Result<Vec<Offset>, LogError> {
-        match Home::of(&self.dir, &self.tp).restore_folder() {
+        match SegmentPaths::of(&self.dir, &self.tp).restore_dir() {
             // A truncation must go on to rebuild the producers.
             Err(LogError::Full(_)) => return Ok(Vec::new()),
             restored => restored?,
         }
-        let folder = self.folder();
-        let entries = self.dir.fs().read_dir(&folder);
-        let entries = entries.map_err(|e| self.fault("listing", &folder, e))?;
+        let partition_dir = self.partition_dir();
+        let entries = self.dir.fs().read_dir(&partition_dir);
+        let entries = entries.map_err(|e| self.fault("listing", &partition_dir, e))?;
         let named = entries.iter().filter_map(|e| names::parse_file(&e.name));
         Ok(named.filter(|(_, s)| *s == names::SNAPSHOT).map(|(offset, _)| offset).collect())
     }
@@ -249,7 +249,7 @@ impl Log {
         doomed: impl Fn(Offset) -> bool,
     ) -> Result<(), LogError> {
         for offset in self.snapshots()?.into_iter().filter(|o| doomed(*o)) {
-            Home::of(&self.dir, &self.tp).remove(offset, names::SNAPSHOT)?;
+            SegmentPaths::of(&self.dir, &self.tp).remove(offset, names::SNAPSHOT)?;
         }
         Ok(())
     }
@@ -263,7 +263,7 @@ mod tests {
     use crate::base::ports::Fs;
     use crate::log::fixture::{append, at, dir, new_log, open, read_all, remove_all, sim, small};
     use crate::log::integrity::read_back::confirm_remote;
-    use crate::log::{DeletionReason, LogConfig, Recovery};
+    use crate::log::{LogConfig, Recovery, log::retention::DeletionReason};
     use crate::testing::{batches::Batch, fs::SimFs};
 
     /// Two batches of two records a segment.

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::{
-    Home, Log,
+    Log, SegmentPaths,
     read::{Limits, ReadSlices},
     shared::Version,
 };
@@ -143,7 +143,7 @@ impl Stride {
         out: &mut ReadSlices,
         walk: &mut Walk,
         segment: &mut Segment,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         stop: Offset,
     ) -> Result<(), LogError> {
         walk.pass_buffered(stop, self.room(out));
@@ -152,7 +152,7 @@ impl Stride {
         let stop = stop.min(self.verified_to);
         let space = self.max_bytes.saturating_sub(out.bytes);
         if !self.has_jumped && out.upper < stop && space > JUMP_BYTES {
-            segment.jump(home, walk, stop, space)?;
+            segment.jump(paths, walk, stop, space)?;
             walk.check_crc_from(self.verified_to);
             walk.expect_bytes(space);
             out.extend_to(walk);
@@ -185,13 +185,13 @@ impl Log {
         now: Mono,
     ) -> Result<Option<ReadSlices>, LogError> {
         let Limits { upper, max_bytes, at_least_one, may_wait, skips_empty, .. } = limits;
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
+        let paths = SegmentPaths { may_wait, ..SegmentPaths::of(&self.dir, &self.tp) };
         let rewrites = self.rewrites();
         let segment = &mut self.segments[at];
         let (base, mut stop) = (segment.base, upper);
         if let Some(hole) = segment.holes().iter().find(|h| h.overlaps(&(from..upper))) {
             if hole.offsets.start <= from.max(base) {
-                return Err(hole.error(home, base));
+                return Err(hole.error(paths, base));
             }
             stop = hole.offsets.start;
         }
@@ -202,7 +202,7 @@ impl Log {
 
         if let Some(prefix) = cursor.prefix.as_deref().filter(|prefix| prefix.segment == base) {
             let is_current = prefix.from == from && prefix.rewrites == rewrites;
-            match is_current && prefix.fits(&segment.log_file(home)?, stop, limits) {
+            match is_current && prefix.fits(&segment.log_file(paths)?, stop, limits) {
                 true => out = ReadSlices { available: 0, ..prefix.read.clone() },
                 false => cursor.restarts = cursor.restarts.saturating_add(1),
             }
@@ -211,7 +211,7 @@ impl Log {
             cursor.allowance.filter(|_| cursor.restarts < RESTARTS_MAX).unwrap_or(usize::MAX);
         let (start, known_bytes) = (out.upper, out.bytes);
 
-        let mut walk = segment.walk(home, start)?;
+        let mut walk = segment.walk(paths, start)?;
         if known_bytes > 0 {
             walk.expect_bytes(max_bytes.saturating_sub(known_bytes));
         }
@@ -232,7 +232,7 @@ impl Log {
             walk.expect_at_most(if needs_body { stride.room(&out) } else { 0 });
 
             // A batch that does not fit is not worth verifying.
-            let next = walk.peek().map_err(|e| segment.read_error(home, &walk, e))?;
+            let next = walk.peek().map_err(|e| segment.read_error(paths, &walk, e))?;
             let too_large =
                 next.is_some_and(|h| h.last_offset() >= start && out.bytes + h.size > max_bytes);
             if too_large && (out.bytes > 0 || !at_least_one) {
@@ -243,7 +243,7 @@ impl Log {
                 cursor.is_cut = true;
                 break;
             }
-            match segment.step(home, &mut walk)? {
+            match segment.step(paths, &mut walk)? {
                 Some(Item::Batch(_, h)) if h.last_offset() < start => {}
                 Some(Item::Batch(pos, h)) => {
                     let forced = out.bytes == 0 && at_least_one && h.base_offset < upper;
@@ -262,12 +262,12 @@ impl Log {
                     }
                     out.push(walk.file(), pos, &h);
                     stride.spent += h.size;
-                    stride.extend(&mut out, &mut walk, segment, home, stop)?;
+                    stride.extend(&mut out, &mut walk, segment, paths, stop)?;
                     passed = out.upper;
                 }
                 Some(Item::Corrupt(hole)) if hole.offsets.end <= start => {}
                 Some(Item::Corrupt(hole)) if out.bytes == 0 && hole.offsets.start < upper => {
-                    return Err(hole.error(home, base));
+                    return Err(hole.error(paths, base));
                 }
                 Some(Item::Corrupt(_)) => stop = passed,
                 None if out.bytes == 0 => return Ok(None),

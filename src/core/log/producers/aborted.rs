@@ -7,7 +7,7 @@ use crate::{
     log::{
         CorruptRange,
         error::LogError,
-        log::{Home, Log},
+        log::{Log, SegmentPaths},
         names,
         segment::{
             holes::Taint,
@@ -95,7 +95,7 @@ impl Log {
             if let Some(hole) =
                 holes.find(|h| h.undecided_from.max(from) < h.offsets.start.min(upper))
             {
-                let range = hole.range(Home::of(&self.dir, &self.tp), segment.base);
+                let range = hole.range(SegmentPaths::of(&self.dir, &self.tp), segment.base);
                 let cause = format!("the end of a transaction may be lost: {}", range.cause);
                 return Err(LogError::Unreadable(Box::new(CorruptRange {
                     from: hole.undecided_from,
@@ -117,15 +117,15 @@ impl Log {
         at: usize,
         may_wait: bool,
     ) -> Result<Vec<TxnEntry>, LogError> {
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
-        if let Some(entries) = self.segments[at].txn_entries(home)? {
+        let paths = SegmentPaths { may_wait, ..SegmentPaths::of(&self.dir, &self.tp) };
+        if let Some(entries) = self.segments[at].txn_entries(paths)? {
             return Ok(entries);
         }
         self.rebuild_txn_indexes()?;
-        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
-        segment.txn_entries(home)?.ok_or_else(|| {
+        let (paths, segment) = (SegmentPaths::of(&self.dir, &self.tp), &mut self.segments[at]);
+        segment.txn_entries(paths)?.ok_or_else(|| {
             let cause = std::io::Error::other("the file read back differs from what was written");
-            home.fault("rebuilding", segment.base, names::TXN_INDEX, cause)
+            paths.fault("rebuilding", segment.base, names::TXN_INDEX, cause)
         })
     }
 
@@ -152,18 +152,19 @@ impl Log {
                     break;
                 }
             }
-            let (home, first) = (Home::of(&self.dir, &self.tp), self.segment_at(from).unwrap_or(0));
+            let (paths, first) =
+                (SegmentPaths::of(&self.dir, &self.tp), self.segment_at(from).unwrap_or(0));
             if let Some(previous) = carried_from.replace(at) {
-                self.segments[previous].taint_producers(home)?;
+                self.segments[previous].taint_producers(paths)?;
             }
-            self.segments[at].reset_txns(home)?;
+            self.segments[at].reset_txns(paths)?;
             for segment in &mut self.segments[first..=at] {
                 let taint = if segment.base == base { Taint::TxnIndex } else { Taint::Producers };
-                producers.replay(segment, home, from, base, taint)?;
+                producers.replay(segment, paths, from, base, taint)?;
             }
             producers.on_high_watermark(Offset::MAX);
             let segment = &mut self.segments[at];
-            segment.update_summary(home)?;
+            segment.update_summary(paths)?;
             from = segment.next.unwrap_or(Offset::MAX);
             if segment.txn_sum != Some(0) || before.is_some_and(|sum| sum != 0) {
                 self.note_rebuilt(&names::file(base, names::TXN_INDEX));

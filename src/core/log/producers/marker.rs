@@ -3,7 +3,7 @@
 
 use crate::{base::varint, record::BatchHeader};
 
-/// The end of a transaction, as a control batch tells it (`EndTransactionMarker.java`).
+/// The end of a transaction, as a control batch records it (`EndTransactionMarker.java`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::log) struct Marker {
     pub(in crate::log) aborted: bool,

@@ -142,7 +142,7 @@ pub(super) struct CompletedTxn {
     pub(super) last_stable_offset: Offset,
 }
 
-/// An aborted transaction, as a fetch answer lists it.
+/// An aborted transaction, as a fetch response lists it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AbortedTxn {
     /// The producer.
@@ -209,13 +209,14 @@ impl Producers {
         self.by_id.insert(id, Box::new(entry));
     }
 
-    /// Whether a batch that a client or coordinator sent may be appended: `Some` tells the batch
-    /// it repeats. `asked` has the producers that may begin a transaction; `None` lets all begin.
+    /// Whether a batch that a client or coordinator sent may be appended: `Some` is the batch
+    /// it repeats. `verifications` has the producers that may begin a transaction; `None` lets all
+    /// begin.
     pub(super) fn check(
         &self,
         h: &BatchHeader,
         origin: Origin,
-        asked: Option<&Verifications>,
+        verifications: Option<&Verifications>,
     ) -> Result<Option<SeenBatch>, LogError> {
         let producer_id = h.producer_id;
         let entry = self.get(producer_id);
@@ -225,11 +226,11 @@ impl Producers {
             // Kafka acknowledges the new batch as a duplicate, and so loses it.
             let is_in_later_txn = match entry.txn_first_offset {
                 Some(first) => seen.last_offset < first,
-                None => asked.is_none_or(|a| a.admits(producer_id, origin.guard())),
+                None => verifications.is_none_or(|a| a.admits(producer_id, origin.guard())),
             };
             if h.is_transactional() && is_in_later_txn {
-                let (last, got) = (entry.last_sequence(), h.base_sequence);
-                return Err(LogError::OutOfOrderSequence { producer_id, last, got });
+                let (last, actual) = (entry.last_sequence(), h.base_sequence);
+                return Err(LogError::OutOfOrderSequence { producer_id, last, actual });
             }
             return Ok(Some(seen));
         }
@@ -237,8 +238,8 @@ impl Producers {
             if mutant(Mutant::AcceptOldProducerEpoch) {
                 return Ok(None);
             }
-            let (known, got) = (entry.epoch, h.producer_epoch);
-            return Err(LogError::ProducerFenced { producer_id, known, got });
+            let (known, actual) = (entry.epoch, h.producer_epoch);
+            return Err(LogError::ProducerFenced { producer_id, known, actual });
         }
         if h.is_control() {
             return Ok(None);
@@ -246,13 +247,13 @@ impl Producers {
         let is_open = entry.is_some_and(|e| e.is_open(h.producer_epoch));
         if h.is_transactional()
             && (!is_open || matches!(origin, Origin::Group(Some(_))))
-            && asked.is_some_and(|a| !a.admits(producer_id, origin.guard()))
+            && verifications.is_some_and(|a| !a.admits(producer_id, origin.guard()))
             && !mutant(Mutant::SkipVerification)
         {
             return Err(LogError::Unverified { producer_id });
         }
         if client {
-            check_sequence(entry, h, asked)?;
+            check_sequence(entry, h, verifications)?;
         }
         if entry.is_some_and(|e| e.txn_first_offset.is_some()) && !h.is_transactional() {
             return Err(LogError::InvalidTxnState { producer_id });
@@ -274,16 +275,16 @@ impl Producers {
             Origin::Marker { transaction_version } => transaction_version >= 2,
             Origin::Client(_) | Origin::Group(_) => false,
         };
-        let (known, got) = (entry.epoch, h.producer_epoch);
+        let (known, actual) = (entry.epoch, h.producer_epoch);
         // With nothing open an equal epoch is that of a marker which is written again, after its
-        // answer was lost. The last epoch cannot be exceeded, and must not hang for ever.
-        let again = got == known && (entry.txn_first_offset.is_none() || got == i16::MAX);
-        if got < known || (strict && got == known && !again) {
-            return Err(LogError::ProducerFenced { producer_id, known, got });
+        // response was lost. The last epoch cannot be exceeded, and must not hang for ever.
+        let again = actual == known && (entry.txn_first_offset.is_none() || actual == i16::MAX);
+        if actual < known || (strict && actual == known && !again) {
+            return Err(LogError::ProducerFenced { producer_id, known, actual });
         }
-        let (known, got) = (entry.coordinator_epoch, marker.coordinator_epoch);
-        if known > got && !mutant(Mutant::AcceptStaleCoordinator) {
-            return Err(LogError::CoordinatorFenced { producer_id, known, got });
+        let (known, actual) = (entry.coordinator_epoch, marker.coordinator_epoch);
+        if known > actual && !mutant(Mutant::AcceptStaleCoordinator) {
+            return Err(LogError::CoordinatorFenced { producer_id, known, actual });
         }
         Ok(())
     }
@@ -295,7 +296,7 @@ impl Producers {
     pub(super) fn has_open(&self, producer_id: i64, epoch: i16) -> Result<bool, LogError> {
         match self.by_id.get(&producer_id) {
             Some(e) if epoch < e.epoch => {
-                Err(LogError::ProducerFenced { producer_id, known: e.epoch, got: epoch })
+                Err(LogError::ProducerFenced { producer_id, known: e.epoch, actual: epoch })
             }
             entry => Ok(entry.is_some_and(|e| e.is_open(epoch))),
         }
@@ -404,29 +405,31 @@ impl Producers {
 fn check_sequence(
     entry: Option<&ProducerEntry>,
     h: &BatchHeader,
-    asked: Option<&Verifications>,
+    verifications: Option<&Verifications>,
 ) -> Result<(), LogError> {
-    let (producer_id, got) = (h.producer_id, h.base_sequence);
+    let (producer_id, actual) = (h.producer_id, h.base_sequence);
     let last = entry.map_or(-1, ProducerEntry::last_sequence);
-    if let Some(waiting) = asked.and_then(|a| a.get(producer_id)) {
+    if let Some(waiting) = verifications.and_then(|a| a.get(producer_id)) {
         let fresh = entry.is_none_or(|e| e.batches().is_empty());
-        if (waiting.bumps_epoch && got != 0 && fresh) || got > waiting.lowest_sequence {
-            return Err(LogError::OutOfOrderSequence { producer_id, last, got });
+        if (waiting.bumps_epoch && actual != 0 && fresh) || actual > waiting.lowest_sequence {
+            return Err(LogError::OutOfOrderSequence { producer_id, last, actual });
         }
     }
     let Some(entry) = entry else { return Ok(()) };
     let follows = if h.producer_epoch != entry.epoch {
-        got == 0 || entry.epoch < 0
+        actual == 0 || entry.epoch < 0
     } else if h.is_transactional() && entry.batches().is_empty() {
         // A marker has no sequence, and this replica may begin after the batches that it ends.
         true
     } else {
-        entry.epoch < 0 || i64::from(got) == i64::from(last) + 1 || (got == 0 && last == i32::MAX)
+        entry.epoch < 0
+            || i64::from(actual) == i64::from(last) + 1
+            || (actual == 0 && last == i32::MAX)
     };
     if follows {
         return Ok(());
     }
-    Err(LogError::OutOfOrderSequence { producer_id, last, got })
+    Err(LogError::OutOfOrderSequence { producer_id, last, actual })
 }
 
 #[cfg(test)]

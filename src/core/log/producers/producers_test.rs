@@ -48,7 +48,7 @@ fn sequences_follow_each_other_and_wrap() {
     let p = with(&[batch(0, 10)]);
     assert_eq!(check(&p, &batch(0, 13)).unwrap(), None, "any first sequence was accepted");
     let gap = check(&p, &batch(0, 14)).unwrap_err();
-    assert!(matches!(gap, LogError::OutOfOrderSequence { last: 12, got: 14, .. }));
+    assert!(matches!(gap, LogError::OutOfOrderSequence { last: 12, actual: 14, .. }));
     let p = with(&[batch(0, i32::MAX - 2)]);
     assert_eq!(check(&p, &batch(0, 0)).unwrap(), None);
     let p = with(&[batch(0, i32::MAX - 1)]);
@@ -60,7 +60,7 @@ fn sequences_follow_each_other_and_wrap() {
 fn epochs_fence_and_start_at_zero() {
     let p = with(&[batch(4, 0)]);
     let old = check(&p, &batch(3, 3)).unwrap_err();
-    assert!(matches!(old, LogError::ProducerFenced { known: 4, got: 3, .. }));
+    assert!(matches!(old, LogError::ProducerFenced { known: 4, actual: 3, .. }));
     assert!(matches!(check(&p, &batch(5, 3)), Err(LogError::OutOfOrderSequence { .. })));
     assert_eq!(check(&p, &batch(5, 0)).unwrap(), None);
     assert_eq!(check(&p, &header(&Batch::of(1, 1, 0).by(8, 0, 77))).unwrap(), None);
@@ -124,60 +124,60 @@ fn markers_of_version_2_have_a_higher_epoch_but_may_be_written_again() {
 
 #[test]
 fn a_transaction_begins_with_the_word_of_its_coordinator() {
-    let (mut p, mut asked) = (Producers::default(), Verifications::default());
+    let (mut p, mut verifications) = (Producers::default(), Verifications::default());
     let first = header(&Batch::of(1, 1, 0).by(7, 0, 0).in_txn());
     let second = header(&Batch::of(1, 1, 0).by(7, 0, 1).in_txn());
     let unverified = |r: Result<_, _>| matches!(r, Err(LogError::Unverified { .. }));
-    assert!(unverified(p.check(&first, CLIENT, Some(&asked))));
+    assert!(unverified(p.check(&first, CLIENT, Some(&verifications))));
     assert_eq!(p.check(&first, CLIENT, None).unwrap(), None, "where nobody asks");
-    let guard = Origin::Client(Some(asked.begin(7, 0, 0, false, 0)));
-    assert!(unverified(p.check(&first, CLIENT, Some(&asked))));
-    let late = p.check(&second, guard, Some(&asked));
-    assert!(matches!(late, Err(LogError::OutOfOrderSequence { got: 1, .. })), "0 comes first");
-    assert_eq!(p.check(&first, guard, Some(&asked)).unwrap(), None);
+    let guard = Origin::Client(Some(verifications.begin(7, 0, 0, false, 0)));
+    assert!(unverified(p.check(&first, CLIENT, Some(&verifications))));
+    let late = p.check(&second, guard, Some(&verifications));
+    assert!(matches!(late, Err(LogError::OutOfOrderSequence { actual: 1, .. })), "0 comes first");
+    assert_eq!(p.check(&first, guard, Some(&verifications)).unwrap(), None);
     p.apply(&first, 0, None);
-    asked.appended(&first);
+    verifications.appended(&first);
     assert!(p.has_open(7, 0).unwrap());
-    assert_eq!(p.check(&second, CLIENT, Some(&asked)).unwrap(), None);
+    assert_eq!(p.check(&second, CLIENT, Some(&verifications)).unwrap(), None);
     let open = OpenTxn { producer_id: 7, producer_epoch: 0, first_offset: 0, last_timestamp: 0 };
     assert_eq!(p.open().collect::<Vec<_>>(), [open]);
     let newer = header(&Batch::of(1, 1, 0).by(7, 1, 0).in_txn());
-    assert!(unverified(p.check(&newer, CLIENT, Some(&asked))), "another epoch's is open");
+    assert!(unverified(p.check(&newer, CLIENT, Some(&verifications))), "another epoch's is open");
     assert!(p.has_open(7, -1).is_err());
     let marker = Marker { aborted: true, coordinator_epoch: 1 };
     p.apply(&header(&Batch::marker(7, 0, false, 0)), 1, Some(marker));
-    assert!(unverified(p.check(&second, guard, Some(&asked))), "the word is used up");
-    assert!(p.check(&first, CLIENT, Some(&asked)).unwrap().is_some(), "a repeated batch");
+    assert!(unverified(p.check(&second, guard, Some(&verifications))), "the word is used up");
+    assert!(p.check(&first, CLIENT, Some(&verifications)).unwrap().is_some(), "a repeated batch");
 }
 
 #[test]
 fn a_producer_of_version_2_begins_with_sequence_0_and_groups_have_none() {
-    let (p, mut asked) = (Producers::default(), Verifications::default());
+    let (p, mut verifications) = (Producers::default(), Verifications::default());
     let batch = header(&Batch::of(1, 1, 0).by(7, 0, 5).in_txn());
-    let guard = Origin::Client(Some(asked.begin(7, 5, 0, true, 0)));
-    let gap = p.check(&batch, guard, Some(&asked));
-    assert!(matches!(gap, Err(LogError::OutOfOrderSequence { last: -1, got: 5, .. })));
+    let guard = Origin::Client(Some(verifications.begin(7, 5, 0, true, 0)));
+    let gap = p.check(&batch, guard, Some(&verifications));
+    assert!(matches!(gap, Err(LogError::OutOfOrderSequence { last: -1, actual: 5, .. })));
     let mut p = Producers::default();
     let offsets = header(&Batch::of(1, 1, 0).by(8, 0, -1).in_txn());
-    let guard = Origin::Group(Some(asked.begin(8, -1, 0, true, 0)));
+    let guard = Origin::Group(Some(verifications.begin(8, -1, 0, true, 0)));
     for at in 0..3 {
-        assert_eq!(p.check(&offsets, guard, Some(&asked)).unwrap(), None);
+        assert_eq!(p.check(&offsets, guard, Some(&verifications)).unwrap(), None);
         p.apply(&offsets, at, None);
     }
 }
 
 #[test]
 fn a_marker_alone_does_not_restart_the_sequence() {
-    let (mut p, mut asked) = (Producers::default(), Verifications::default());
+    let (mut p, mut verifications) = (Producers::default(), Verifications::default());
     let marker = Marker { aborted: false, coordinator_epoch: 1 };
     p.apply(&header(&Batch::marker(7, 0, true, 0)), 497, Some(marker));
     let next = header(&Batch::of(1, 1, 0).by(7, 0, 6).in_txn());
-    let guard = Origin::Client(Some(asked.begin(7, 6, 0, false, 0)));
-    assert_eq!(p.check(&next, guard, Some(&asked)).unwrap(), None);
+    let guard = Origin::Client(Some(verifications.begin(7, 6, 0, false, 0)));
+    assert_eq!(p.check(&next, guard, Some(&verifications)).unwrap(), None);
 
-    let mut asked = Verifications::default();
-    let guard = Origin::Client(Some(asked.begin(7, 6, 0, true, 0)));
-    let gap = p.check(&next, guard, Some(&asked));
+    let mut verifications = Verifications::default();
+    let guard = Origin::Client(Some(verifications.begin(7, 6, 0, true, 0)));
+    let gap = p.check(&next, guard, Some(&verifications));
     assert!(matches!(gap, Err(LogError::OutOfOrderSequence { .. })), "version 2 begins with 0");
 }
 

@@ -6,7 +6,7 @@ use crate::{
     base::{Mutant, Now, Offset, mutant},
     log::{
         error::LogError,
-        log::{Home, Log, append::read_marker},
+        log::{Log, SegmentPaths, append::read_marker},
         names,
         segment::{Segment, holes::Taint, walk::Item},
     },
@@ -48,7 +48,7 @@ impl Log {
 
     /// Makes the producers' state from the newest usable snapshot at or below `at_most` and the
     /// batches after it. Without a snapshot all batches are replayed, unless the stop was clean and
-    /// none can have a producer. Transaction indexes of segments from `at_most` on are made anew.
+    /// none can have a producer. Transaction indexes of segments from `at_most` on are rebuilt.
     pub(in crate::log) fn load_producers(
         &mut self,
         at_most: Offset,
@@ -95,7 +95,7 @@ impl Log {
     pub(in crate::log) fn store_taints(&mut self) -> Result<bool, LogError> {
         for at in 0..self.segments.len() {
             let base = self.segments[at].base;
-            if !self.segments[at].store_taint(Home::of(&self.dir, &self.tp))? {
+            if !self.segments[at].store_taint(SegmentPaths::of(&self.dir, &self.tp))? {
                 self.drop_snapshots(|offset| offset > base)?;
                 self.producers.snapshot_end = self.producers.snapshot_end.min(base);
                 return Ok(false);
@@ -112,7 +112,7 @@ impl Log {
     ) -> Result<(), LogError> {
         for entry in self.entries()? {
             let Some((offset, names::SNAPSHOT)) = names::parse_file(&entry.name) else { continue };
-            let path = self.folder().join(&entry.name);
+            let path = self.partition_dir().join(&entry.name);
             let is_torn = entry.len == 0
                 || (offset > unflushed_from
                     && snapshot::read(&**self.dir.fs(), &path, None)
@@ -143,7 +143,7 @@ impl Log {
         offset: Offset,
     ) -> Result<Option<Producers>, LogError> {
         let name = names::file(offset, names::SNAPSHOT);
-        let path = self.folder().join(&name);
+        let path = self.partition_dir().join(&name);
         let read = snapshot::read(&**self.dir.fs(), &path, self.snapshot_crc(offset));
         let Some(entries) = read.map_err(|e| self.fault("reading", &path, e))? else {
             self.note_rebuilt(&name);
@@ -156,13 +156,13 @@ impl Log {
     }
 
     fn replay(&mut self, from: Offset, txns_from: Offset) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let first = self.segments.partition_point(|s| s.base <= from).saturating_sub(1);
         if from >= self.end {
             return Ok(());
         }
         for segment in self.segments.iter_mut().skip(first) {
-            self.producers.replay(segment, home, from, txns_from, Taint::Producers)?;
+            self.producers.replay(segment, paths, from, txns_from, Taint::Producers)?;
         }
         self.producers.map_end = self.end;
         Ok(())
@@ -175,14 +175,14 @@ impl Producers {
     pub(in crate::log) fn replay(
         &mut self,
         segment: &mut Segment,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         from: Offset,
         txns_from: Offset,
         taint: Taint,
     ) -> Result<(), LogError> {
-        let mut walk = segment.walk(home, from)?;
+        let mut walk = segment.walk(paths, from)?;
         let base = segment.base;
-        let fault = |e| home.fault("reading", base, names::LOG, e);
+        let fault = |e| paths.fault("reading", base, names::LOG, e);
         loop {
             // Checking every CRC would make each truncation read a whole segment. An expected header
             // is enough, unless the bytes of a known hole could be taken for one.
@@ -200,7 +200,7 @@ impl Producers {
                     };
                     let ended = self.apply(&h, h.base_offset, marker);
                     if let Some(txn) = ended.filter(|t| t.last_offset >= txns_from) {
-                        segment.note_txn(home, &txn)?;
+                        segment.note_txn(paths, &txn)?;
                     }
                 }
                 Item::Corrupt(mut hole) if hole.offsets.end > from => {
@@ -209,7 +209,7 @@ impl Producers {
                     if let Some(open) = self.open().next() {
                         hole.undecided_from = open.first_offset;
                     }
-                    segment.add_hole(home, hole)?;
+                    segment.add_hole(paths, hole)?;
                 }
                 Item::Batch(..) | Item::Corrupt(_) => {}
             }

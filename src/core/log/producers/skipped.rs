@@ -1,6 +1,7 @@
 //! Whether a producer's open transaction is one whose marker Apache Kafka skipped, or the next one:
 //! see `coordinator/transaction/recheck`. Before KIP-890 both have the same epoch, so the time of
-//! the producer's last marker tells. Clients choose the timestamps of records, which prove nothing.
+//! the producer's last marker decides. Clients choose the timestamps of records, which prove
+//! nothing.
 
 use std::ops::Range;
 
@@ -8,7 +9,7 @@ use crate::{
     base::{Now, Offset},
     log::{
         error::LogError,
-        log::{Home, Log},
+        log::{Log, SegmentPaths},
         names,
         segment::walk::Item,
     },
@@ -77,10 +78,10 @@ impl Log {
         offsets: Range<Offset>,
         producer_id: i64,
     ) -> Result<LastMarker, LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let base = self.segments[at].base;
-        let fault = |e| home.fault("reading", base, names::LOG, e);
-        let mut walk = self.segments[at].walk(home, offsets.start)?;
+        let fault = |e| paths.fault("reading", base, names::LOG, e);
+        let mut walk = self.segments[at].walk(paths, offsets.start)?;
 
         let mut last = LastMarker::Absent;
         let mut next = offsets.start;

@@ -1,7 +1,7 @@
-//! Producers that asked to write into a transaction and wait for its coordinator's word (KIP-890
-//! part 1, `VerificationStateEntry.java`, `VerificationGuard.java`). Kept from the question until
+//! Producers that want to write into a transaction and await its coordinator's response (KIP-890
+//! part 1, `VerificationStateEntry.java`, `VerificationGuard.java`). Kept from the request until
 //! the first append of the transaction, or until a marker ends it: a marker that comes between
-//! the coordinator's word and the append makes the word worthless. Pure, in memory only.
+//! the response and the append invalidates the response. Pure, in memory only.
 //!
 //! Committed offsets have no sequences that would reveal a late request, so their guard is kept until
 //! the marker. Kafka lets a commit whose verification was slow into the next transaction, where it
@@ -14,12 +14,12 @@ use crate::record::BatchHeader;
 /// Producers that may wait in one log; the one that waits longest gives way.
 const WAITING_MAX: usize = 4096;
 
-/// What lets a batch begin a transaction in a log: names the question that the coordinator
-/// answered. Never given twice by one log.
+/// What lets a batch begin a transaction in a log: names the request that the coordinator
+/// confirmed. Never given twice by one log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VerificationGuard(NonZeroU64);
 
-/// Where a batch for a leader comes from, which tells how much of it is checked
+/// Where a batch for a leader comes from, which decides how much of it is checked
 /// (`AppendOrigin.java`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
@@ -55,7 +55,7 @@ pub(super) struct Waiting {
     /// The lowest sequence that waits: none above it may be appended before.
     pub(super) lowest_sequence: i32,
     epoch: i16,
-    /// Offsets have begun the transaction, and nobody needs to ask any more.
+    /// Offsets have begun the transaction, and no more verification is needed.
     has_begun: bool,
 }
 
@@ -67,7 +67,7 @@ pub(in crate::log) struct Verifications {
 }
 
 impl Verifications {
-    /// The producer asks, or asks again: it then has the same guard.
+    /// Starts or repeats a verification: a repeat gets the same guard.
     pub(in crate::log) fn begin(
         &mut self,
         producer_id: i64,
@@ -103,13 +103,13 @@ impl Verifications {
         self.by_producer.get(&producer_id)
     }
 
-    /// Whether `guard` is that of the producer's question.
+    /// Whether `guard` is that of the producer's verification.
     pub(super) fn admits(&self, producer_id: i64, guard: Option<VerificationGuard>) -> bool {
         guard.is_some() && self.get(producer_id).map(|w| w.guard) == guard
     }
 
-    /// A batch is in the log. A marker leaves the question of the next transaction alone, which by
-    /// its epoch it cannot end (`UnifiedLog.updateProducers`).
+    /// A batch is in the log. A marker leaves the verification of the next transaction alone, which
+    /// by its epoch it cannot end (`UnifiedLog.updateProducers`).
     pub(in crate::log) fn appended(&mut self, h: &BatchHeader) {
         if !h.is_transactional() || self.by_producer.is_empty() {
             return;
@@ -174,18 +174,18 @@ mod tests {
         };
 
         let mut log = new_log(&sim(1), &small());
-        let ask = |log: &mut crate::log::Log| log.begin_verification((7, 0), -1, false, at(0));
+        let send = |log: &mut crate::log::Log| log.begin_verification((7, 0), -1, false, at(0));
         let commit = |log: &mut crate::log::Log, guard| {
             let batch = Batch::of(1, 1, 0).by(7, 0, 0).in_txn();
             log.append_leader(&batch.bytes(), &header(&batch), 0, Origin::Group(guard), at(0))
         };
 
-        let first = ask(&mut log).unwrap();
+        let first = send(&mut log).unwrap();
         commit(&mut log, first).unwrap();
         commit(&mut log, first).expect("a concurrent commit of the same transaction");
         append(&mut log, &Batch::marker(7, 0, true, 0), 0).unwrap();
 
-        let second = ask(&mut log).unwrap();
+        let second = send(&mut log).unwrap();
         commit(&mut log, second).unwrap();
         assert!(matches!(commit(&mut log, first), Err(LogError::Unverified { .. })));
         commit(&mut log, None).expect("the transaction is open");

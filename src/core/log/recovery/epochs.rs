@@ -1,5 +1,5 @@
 //! The leader epochs of a log that is loaded: from their file, and from the batches where the file
-//! does not tell.
+//! lacks them.
 
 use crate::{
     base::Offset,
@@ -8,16 +8,16 @@ use crate::{
         epochs::Epochs,
         error::LogError,
         integrity::Expected,
-        log::{Home, Log},
+        log::{Log, SegmentPaths},
         names,
         segment::summary::EpochRun,
     },
 };
 
 impl Log {
-    /// Reads the epoch file. Tells whether it is damaged.
+    /// Reads the epoch file. Returns whether it is damaged.
     pub(super) fn read_epochs(&mut self) -> Result<bool, LogError> {
-        let path = self.folder().join(names::EPOCHS);
+        let path = self.partition_dir().join(names::EPOCHS);
         let text = self.dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.unwrap_or_default();
         let parsed = Epochs::parse(&text);
 
@@ -89,7 +89,7 @@ impl Log {
     /// Reads the epochs below an offset from the batches. Those after the last such batch are kept:
     /// compaction on the replica that served a repair may have removed all their records.
     pub(super) fn rebuild_epochs(&mut self, below: Offset) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let known = self.epochs.take();
         let mut assign = |epoch, start| {
             if self.epochs.latest().is_none_or(|latest| epoch > latest) {
@@ -105,9 +105,9 @@ impl Log {
                 }
                 continue;
             }
-            let mut walk = segment.walk(home, segment.base)?;
+            let mut walk = segment.walk(paths, segment.base)?;
             walk.check_crc_from(Offset::MAX);
-            while let Some((_, h)) = segment.next_readable(home, &mut walk)?
+            while let Some((_, h)) = segment.next_readable(paths, &mut walk)?
                 && h.base_offset < below
             {
                 assign(h.partition_leader_epoch, h.base_offset);
@@ -128,7 +128,7 @@ mod tests {
         base::ports::{Fs, OpenMode},
         log::{
             Origin, Recovery,
-            clean::clean_test::{clean, compacting, terms},
+            clean::clean_test::{clean, compacting, opts},
             fixture::{append, at, dir, new_log, open, read_all, sim, small},
             names,
         },
@@ -147,7 +147,7 @@ mod tests {
             log.append_leader(&bytes, &header, epoch, Origin::Client(None), at(1)).unwrap();
         }
         log.roll(log.log_end_offset(), at(1)).unwrap();
-        let (mut log, _) = clean(log, terms(1));
+        let (mut log, _) = clean(log, opts(1));
         let batches = read_all(&mut log, 0, 1);
         assert_eq!(batches.len(), 3, "the beginnings of epochs 1 and 2, and the newest record");
         let mut follower = new_log(&sim(2), &compacting());

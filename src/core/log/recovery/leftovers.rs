@@ -85,16 +85,16 @@ impl Log {
     }
 
     pub(in crate::log) fn entries(&self) -> Result<Vec<DirEntry>, LogError> {
-        let folder = self.folder();
-        match self.dir.fs().read_dir(&folder) {
+        let partition_dir = self.partition_dir();
+        match self.dir.fs().read_dir(&partition_dir) {
             Ok(all) => Ok(all.into_iter().filter(|e| !e.is_dir).collect()),
             Err(e) if is_missing(&e) => Ok(Vec::new()),
-            Err(e) => Err(self.fault("listing", &folder, e)),
+            Err(e) => Err(self.fault("listing", &partition_dir, e)),
         }
     }
 
     pub(in crate::log) fn remove(&self, name: &str) -> Result<(), LogError> {
-        let (fs, path) = (&**self.dir.fs(), self.folder().join(name));
+        let (fs, path) = (&**self.dir.fs(), self.partition_dir().join(name));
         // Unfinished `.cleaned` and `.swap` files are copies of records that stay.
         let has_records = matches!(names::parse_file(name), Some((_, names::LOG | "log.deleted")));
         let removed = match has_records {
@@ -104,7 +104,7 @@ impl Log {
         removed.map_err(|e| self.fault("removing", &path, e))
     }
 
-    /// Tells whether anything changed.
+    /// Returns whether anything changed.
     fn remove_leftovers(&mut self, entries: &[DirEntry]) -> Result<bool, LogError> {
         let ending = |suffix: &'static str| {
             entries.iter().filter_map(move |e| Some((&e.name, e.name.strip_suffix(suffix)?)))
@@ -132,8 +132,8 @@ impl Log {
         Ok(changed)
     }
 
-    /// A copy may have a cleaned segment beside some of those that were merged into it. Tells whether
-    /// there were any.
+    /// A copy may have a cleaned segment beside some of those that were merged into it. Returns
+    /// whether there were any.
     fn set_aside_merged(&self, entries: &[DirEntry], now: Now) -> Result<bool, LogError> {
         if !self.config.compact && self.first_dirty.is_none() {
             return Ok(false);
@@ -144,7 +144,7 @@ impl Log {
             let end = self.end_of_file(&entry.name, base)?;
             if base < covered && end <= covered {
                 let (from, to) =
-                    (self.folder().join(&entry.name), self.quarantine_path(base, now)?);
+                    (self.partition_dir().join(&entry.name), self.quarantine_path(base, now)?);
                 tracing::info!(
                     partition = %self.tp,
                     "Moving segment {base} to {}: compaction merged it into an earlier one",
@@ -181,15 +181,15 @@ impl Log {
             }
         }
         for (name, plain) in swaps {
-            let path = self.folder().join(name);
-            let done = self.dir.fs().rename(&path, &self.folder().join(plain));
+            let path = self.partition_dir().join(name);
+            let done = self.dir.fs().rename(&path, &self.partition_dir().join(plain));
             done.map_err(|e| self.fault("renaming", &path, e))?;
         }
         Ok(())
     }
 
     fn end_of_file(&self, name: &str, base: Offset) -> Result<Offset, LogError> {
-        let path = self.folder().join(name);
+        let path = self.partition_dir().join(name);
         let read = || {
             let file = self.dir.fs().open(&path, OpenMode::Read)?;
             let len = file.len()?;

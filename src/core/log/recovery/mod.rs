@@ -17,7 +17,7 @@ use super::{
     error::LogError,
     gate::Reason,
     integrity::{Expected, Outline},
-    log::{Home, Log, Presence},
+    log::{Log, Presence, SegmentPaths},
     names,
     segment::walk::Item,
 };
@@ -59,7 +59,7 @@ impl Log {
         self.verify_epochs(bad_epochs)?;
         self.verify_tail_epochs();
         self.settle_start(now)?;
-        // Indexes that were just made anew may be in memory only.
+        // Indexes that were just rebuilt may be in memory only.
         if self.segments.iter().any(|s| s.index_unsynced) {
             self.recovery_point = self.recovery_point.min(self.reliable());
         }
@@ -113,7 +113,7 @@ impl Log {
         self.settle_start(now)?;
         if self.log_start == self.end {
             // Without records the file may be behind, as it is written with them: a follower must
-            // not ask where an epoch ends that it had long left.
+            // not query where an epoch ends that it had long left.
             self.epochs.clear();
         }
         self.drop_torn_snapshots(rescanned)?;
@@ -161,9 +161,9 @@ impl Log {
     /// which must be empty.
     pub(super) fn replay_from(&mut self, base: Offset, now: Now) -> Result<(), LogError> {
         self.load_producers(base, false, now)?;
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         for segment in self.segments.iter_mut().filter(|s| s.base >= base && s.next.is_some()) {
-            segment.update_summary(home)?;
+            segment.update_summary(paths)?;
         }
         if self.producers.len() > 0 {
             self.take_snapshot(self.end)?;
@@ -173,14 +173,14 @@ impl Log {
 
     /// The offset after the last batch; `None` if the last segment must be scanned.
     fn tail_end(&mut self) -> Result<Option<Offset>, LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(segment) = self.segments.last_mut() else { return Ok(Some(self.log_start)) };
         if segment.suspect {
             return Ok(None);
         }
-        let mut walk = segment.walk(home, Offset::MAX)?;
+        let mut walk = segment.walk(paths, Offset::MAX)?;
         let mut last = None;
-        while let Some(item) = walk.next_item().map_err(|e| segment.read_error(home, &walk, e))? {
+        while let Some(item) = walk.next_item().map_err(|e| segment.read_error(paths, &walk, e))? {
             let Item::Batch(_, h) = item else { return Ok(None) };
             last = Some(h);
         }
@@ -234,10 +234,10 @@ mod tests {
     use crate::record::{BatchHeader, batch::check_crc};
     use crate::testing::{batches::Batch, fs::SimFs};
 
-    const FOLDER: &str = "/data/t-0";
+    const PARTITION_DIR: &str = "/data/t-0";
 
     fn path(name: &str) -> std::path::PathBuf {
-        Path::new(FOLDER).join(name)
+        Path::new(PARTITION_DIR).join(name)
     }
 
     fn segment(base: Offset, suffix: &str) -> std::path::PathBuf {
@@ -332,7 +332,7 @@ mod tests {
         assert_eq!(log.recovery_point(), 0, "the closed segment's new indexes are not durable");
         let left = fs.killed();
         drop(unclean(&left, 0));
-        let names: Vec<_> = left.read_dir(Path::new(FOLDER)).unwrap();
+        let names: Vec<_> = left.read_dir(Path::new(PARTITION_DIR)).unwrap();
         assert!(names.iter().all(|e| !e.name.starts_with("00000000000000000004")), "{names:?}");
         let mut log = unclean(&left, 0);
         append(&mut log, &Batch::of(1, 1, 0).by(7, 0, 2), 0).unwrap();
@@ -404,7 +404,7 @@ mod tests {
         file.write_all_at(&[&merged], 0).unwrap();
         copy(&format!("{zero}.index"), "00000000000000000099.index");
         let mut log = unclean(&fs, 7);
-        let names: Vec<_> = fs.read_dir(Path::new(FOLDER)).unwrap();
+        let names: Vec<_> = fs.read_dir(Path::new(PARTITION_DIR)).unwrap();
         let logs: Vec<_> = names.iter().filter(|e| e.name.contains(".log")).collect();
         let kept: Vec<_> = logs.iter().map(|e| (&e.name[18..], e.len)).collect();
         let one = merged.len() as u64 / 4;
@@ -450,8 +450,8 @@ mod tests {
         }
         append(&mut log, &Batch::of(1, 1, 0).by(7, 0, 6).in_txn(), 0).unwrap();
         let check = |log: &mut Log| {
-            let got = log.aborted_transactions(true, 0, 100, at(0)).unwrap();
-            assert_eq!(got.iter().map(|t| t.first_offset).collect::<Vec<_>>(), [0, 6]);
+            let actual = log.aborted_transactions(true, 0, 100, at(0)).unwrap();
+            assert_eq!(actual.iter().map(|t| t.first_offset).collect::<Vec<_>>(), [0, 6]);
             assert_eq!(log.aborted_transactions(true, 0, 6, at(0)).unwrap().len(), 1);
             assert_eq!(log.last_stable_offset(10, at(0)).unwrap(), 9);
             assert_eq!(log.last_stable_offset(8, at(0)).unwrap(), 8);
@@ -512,7 +512,7 @@ mod tests {
         drop(log);
         for round in 0..400 {
             let left = fs.killed();
-            let files = left.read_dir(Path::new(FOLDER)).unwrap();
+            let files = left.read_dir(Path::new(PARTITION_DIR)).unwrap();
             for _ in 0..=seeded.below(3) {
                 let victim = &files[seeded.below(files.len())];
                 let file = left.open(&path(&victim.name), OpenMode::ReadWrite).unwrap();

@@ -50,8 +50,12 @@ impl Log {
     }
 
     fn load_files(&mut self, recovery: Recovery, now: Now) -> Result<(), LogError> {
-        let folder = self.folder();
-        let found = self.dir.fs().stat(&folder).map_err(|e| self.fault("opening", &folder, e))?;
+        let partition_dir = self.partition_dir();
+        let found = self
+            .dir
+            .fs()
+            .stat(&partition_dir)
+            .map_err(|e| self.fault("opening", &partition_dir, e))?;
         // A log whose records were all deleted must still keep its end offset.
         let Expected { start, end, .. } = self.integrity.expected;
         if found.is_none() && end <= self.log_start && start.unwrap_or(0) == 0 {
@@ -60,7 +64,7 @@ impl Log {
         }
 
         if found.is_none() {
-            self.make_folder()?;
+            self.ensure_dir()?;
         }
         self.verify_topic_id(now)?;
         match recovery {

@@ -10,7 +10,7 @@ use crate::{
         error::LogError,
         gate::Reason,
         integrity::Expected,
-        log::{Home, Log},
+        log::{Log, SegmentPaths},
         names,
         segment::{
             holes::{Cause, Hole, Taint},
@@ -88,13 +88,13 @@ impl Log {
         known: Contents,
     ) -> Result<Option<Contents>, LogError> {
         let from = known.epochs.last().map_or(self.segments[at].base, |run| run.last + 1);
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(next) = self.segments.get_mut(at + 1).filter(|next| from < next.base) else {
             return Ok(None);
         };
 
-        let mut walk = Walk::new(next.log_file(home)?, next.layout(), Access::Blocking);
-        let first = walk.peek().map_err(|e| home.fault("reading", next.base, names::LOG, e))?;
+        let mut walk = Walk::new(next.log_file(paths)?, next.layout(), Access::Blocking);
+        let first = walk.peek().map_err(|e| paths.fault("reading", next.base, names::LOG, e))?;
         let runs = runs_in(&self.epochs, &(from..next.base));
         let confirms =
             |h: BatchHeader| self.epochs.epoch_at(h.base_offset) == Some(h.partition_leader_epoch);
@@ -128,8 +128,8 @@ impl Log {
             scan = self.scan(at, recovery_point)?;
         }
 
-        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
-        segment.set_holes(home, scan.holes)?;
+        let (paths, segment) = (SegmentPaths::of(&self.dir, &self.tp), &mut self.segments[at]);
+        segment.set_holes(paths, scan.holes)?;
         segment.may_be_tainted = false;
         // A killed process may have left preallocated space.
         segment.tail_dirty = true;
@@ -137,17 +137,17 @@ impl Log {
         self.closed_unsynced = true;
         match scan.torn {
             Some(torn) => self.truncate_torn(at, &torn, recovery_point, now),
-            None if segment.next.is_some() => segment.seal(home),
+            None if segment.next.is_some() => segment.seal(paths),
             None => Ok(()),
         }
     }
 
     /// Rebuilds the indexes of segment `at`, up to its end or its first torn write.
     fn scan(&mut self, at: usize, recovery_point: Offset) -> Result<Scan, LogError> {
-        let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
+        let (paths, expected) = (SegmentPaths::of(&self.dir, &self.tp), self.integrity.expected);
         let segment = &mut self.segments[at];
         let (base, size) = (segment.base, segment.size);
-        let fault = |e| home.fault("reading", base, names::LOG, e);
+        let fault = |e| paths.fault("reading", base, names::LOG, e);
         let mut layout = Layout {
             epoch_max: expected.epoch_max.unwrap_or(i32::MAX),
             confirmed_end: expected.acknowledged.max(recovery_point),
@@ -158,10 +158,10 @@ impl Log {
         }
         let summarized = layout.contents.clone();
         let mut evidence = EpochEvidence::new(base, expected, self.epochs.clone());
-        let mut walk = Walk::new(segment.log_file(home)?, layout, Access::Blocking);
+        let mut walk = Walk::new(segment.log_file(paths)?, layout, Access::Blocking);
         walk.expect_bytes(usize::MAX);
-        segment.reset_txns(home)?;
-        home.remove(base, names::SUMMARY)?;
+        segment.reset_txns(paths)?;
+        paths.remove(base, names::SUMMARY)?;
         segment.start_over();
         let (mut holes, mut torn, mut overruled) = (Vec::<Hole>::new(), None, None);
         while let Some(item) = walk.next_item().map_err(fault)? {
@@ -211,7 +211,7 @@ impl Log {
                         self.epochs.assign(epoch, h.base_offset);
                     }
                     if epoch == h.partition_leader_epoch {
-                        segment.note(home, &h, &self.config)?;
+                        segment.note(paths, &h, &self.config)?;
                         continue;
                     }
 
@@ -224,7 +224,7 @@ impl Log {
             };
             let is_tail = segment.next.is_none() && hole.bytes.end == size;
             // The recovery point is lowered only after a truncation, which a power cut can tear
-            // anywhere. Only a manifest tells which records none can have removed.
+            // anywhere. Only a manifest shows which records none can have removed.
             let may_be_truncated = segment.next.is_none()
                 && !expected.writes_survived
                 && expected.start.is_some()
@@ -240,7 +240,7 @@ impl Log {
                 torn = Some(Torn { hole, has_valid_crc });
                 break;
             }
-            // A later scrub has only these epochs to tell that the batches are still wrong.
+            // A later scrub has only these epochs to detect that the batches are still wrong.
             match written_as {
                 Some(run) => segment.contents.add_run(run),
                 // In a compacted segment, the hole may begin with a gap.
@@ -317,7 +317,7 @@ impl Log {
         self.quarantine_tail(at, pos, now)?;
         let what = format_args!("segment {base} from position {pos}");
         let permit = Reason::OutdatedSegment.permit(&self.tp, what);
-        self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
+        self.segments[at].cut(SegmentPaths::of(&self.dir, &self.tp), pos, &permit)?;
         Ok(true)
     }
 
@@ -351,6 +351,6 @@ impl Log {
             self.unlink(segment, &permit)?;
         }
         (self.segments[at].next, self.segments[at].epoch_max) = (None, i32::MAX);
-        self.segments[at].cut(Home::of(&self.dir, &self.tp), torn.bytes.start, &permit)
+        self.segments[at].cut(SegmentPaths::of(&self.dir, &self.tp), torn.bytes.start, &permit)
     }
 }

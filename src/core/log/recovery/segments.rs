@@ -11,7 +11,7 @@ use crate::{
     log::{
         checkpoint::CHECKPOINT_BYTES_MAX,
         error::LogError,
-        log::{Home, Log, Presence},
+        log::{Log, Presence, SegmentPaths},
         names,
         segment::{
             Segment,
@@ -79,7 +79,8 @@ impl Log {
         // First, as a missing offset index may be the only sign that they are missing too.
         self.rebuild_txn_indexes()?;
         for at in rebuild {
-            self.segments[at].rebuild_indexes(Home::of(&self.dir, &self.tp), &self.config)?;
+            self.segments[at]
+                .rebuild_indexes(SegmentPaths::of(&self.dir, &self.tp), &self.config)?;
             self.note_rebuilt(&names::file(self.segments[at].base, names::INDEX));
             self.closed_unsynced = true;
         }
@@ -95,7 +96,7 @@ impl Log {
         trusted: bool,
         now: Now,
     ) -> Result<(Segment, bool), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let mut segment = Segment::found(base, files.log.unwrap_or(0), now.wall_ms);
         (segment.next, segment.deleted_below) = (next, self.log_start);
         // Kafka's cleaner leaves gaps between segments. Above the recovery point one is accepted only
@@ -110,7 +111,7 @@ impl Log {
         let sizes = files.index.zip(files.time_index);
         let mut indexed = sizes.is_some_and(|(index, time)| segment.with_indexes(index, time));
         let has_summary = files.summary && (trusted || next.is_some());
-        let summary = if has_summary { segment.read_summary(home)? } else { None };
+        let summary = if has_summary { segment.read_summary(paths)? } else { None };
         // A power cut that tears the summary may also take the manifest.
         let had_summary = self.integrity.expected.summarized || (has_summary && summary.is_none());
         let may_have_had_holes =
@@ -135,7 +136,7 @@ impl Log {
                     _ => {}
                 }
             }
-            Some(_) if self.integrity.expected.foreign => home.remove(base, names::SUMMARY)?,
+            Some(_) if self.integrity.expected.foreign => paths.remove(base, names::SUMMARY)?,
             // The file is not the one that was closed, so it must prove that it is complete.
             Some(summary) => {
                 (segment.contents.end, indexed) = (next, false);
@@ -163,7 +164,7 @@ impl Log {
             let by_metadata = next.and(self.integrity.expected.epoch_max);
             segment.epoch_max = by_metadata.unwrap_or(segment.epoch_max);
             let text =
-                self.dir.read_text(&home.path(base, names::CORRUPT), CHECKPOINT_BYTES_MAX)?;
+                self.dir.read_text(&paths.path(base, names::CORRUPT), CHECKPOINT_BYTES_MAX)?;
             let known = text.as_deref().and_then(holes::parse);
             if known.is_none() {
                 indexed = false;
@@ -180,7 +181,7 @@ impl Log {
                 snapshots
                     .iter()
                     .filter(|at| **at > next)
-                    .try_for_each(|at| home.remove(*at, names::SNAPSHOT))?;
+                    .try_for_each(|at| paths.remove(*at, names::SNAPSHOT))?;
             }
             for hole in &mut known {
                 hole.offsets = hole.offsets.start.max(base)
@@ -196,9 +197,9 @@ impl Log {
                 let runs = refuted.flat_map(|h| runs_in(&self.epochs, &h.offsets));
                 runs.for_each(|run| segment.contents.add_run(run));
             }
-            segment.set_holes(home, known)?;
+            segment.set_holes(paths, known)?;
             if segment.holes().is_empty() {
-                home.remove(base, names::CORRUPT)?;
+                paths.remove(base, names::CORRUPT)?;
             }
         }
         if !segment.contents.complete {
@@ -250,20 +251,20 @@ impl Log {
         offsets: Range<Offset>,
         now: Now,
     ) -> Result<Segment, LogError> {
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let taint = if self.integrity.lost_holes { Taint::Producers } else { Taint::None };
 
         // The hole is recorded first: an empty file alone passes for a torn write or compaction.
         let mut lost = Segment::found(offsets.start, 0, now.wall_ms);
         lost.deleted_below = self.log_start;
-        lost.add_hole(home, Hole { taint, ..Hole::missing(offsets.clone(), 0) })?;
+        lost.add_hole(paths, Hole { taint, ..Hole::missing(offsets.clone(), 0) })?;
 
-        let mut segment = Segment::create(home, offsets.start, &self.config, now.wall_ms)?;
+        let mut segment = Segment::create(paths, offsets.start, &self.config, now.wall_ms)?;
         (segment.next, segment.deleted_below) = (Some(offsets.end), self.log_start);
         segment.contents.add_unknown(offsets.end);
         segment.inherit_holes(&mut lost);
         segment.txns_stale = true;
-        segment.seal(home)?;
+        segment.seal(paths)?;
         self.entries_changed = self.entries_changed.wrapping_add(1);
         Ok(segment)
     }
@@ -278,26 +279,26 @@ impl Log {
         if self.segments.is_empty() && start < end {
             // On a full disk, writing the topic id again would empty its file.
             if self.topic_id.is_none() || self.dir.topic_id(&self.tp)? != self.topic_id {
-                self.make_folder()?;
+                self.ensure_dir()?;
             }
             self.end = self.lost_base(start);
             self.begin(self.end, now)?;
         }
-        let home = Home::of(&self.dir, &self.tp);
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
         let Some(last) = self.segments.last_mut() else { return Ok(()) };
         if self.end.max(start) < end {
             let trailing = last.holes().last().filter(|h| h.offsets.end == self.end);
             let hole =
                 Hole::missing(trailing.map_or(self.end, |h| h.offsets.start)..end, last.size);
             last.note_hole(&hole);
-            last.add_hole(home, hole)?;
+            last.add_hole(paths, hole)?;
             self.end = end;
         }
         if last.holes().last().is_some_and(|h| h.offsets.end == self.end) {
             last.next = Some(self.end);
             last.epoch_max = self.integrity.expected.epoch_max.unwrap_or(i32::MAX);
-            last.seal(home)?;
-            self.segments.push(Segment::create(home, self.end, &self.config, now.wall_ms)?);
+            last.seal(paths)?;
+            self.segments.push(Segment::create(paths, self.end, &self.config, now.wall_ms)?);
         }
         Ok(())
     }

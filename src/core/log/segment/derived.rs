@@ -13,7 +13,7 @@ use crate::{
     log::{
         checkpoint::CHECKPOINT_BYTES_MAX,
         error::{LogError, is_missing},
-        log::Home,
+        log::SegmentPaths,
         names,
         settings::LogConfig,
     },
@@ -21,9 +21,12 @@ use crate::{
 
 impl Segment {
     /// The summary on disk; `None` if it is missing or corrupt.
-    pub(in crate::log) fn read_summary(&self, home: Home<'_>) -> Result<Option<Summary>, LogError> {
+    pub(in crate::log) fn read_summary(
+        &self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<Option<Summary>, LogError> {
         let text =
-            home.dir.read_text(&home.path(self.base, names::SUMMARY), CHECKPOINT_BYTES_MAX)?;
+            paths.dir.read_text(&paths.path(self.base, names::SUMMARY), CHECKPOINT_BYTES_MAX)?;
         Ok(text.as_deref().and_then(Summary::parse).filter(|s| s.base == self.base))
     }
 
@@ -32,13 +35,13 @@ impl Segment {
         (*self.contents, self.max) = (contents, Some(max));
     }
 
-    pub(in crate::log) fn summary(&mut self, home: Home<'_>) -> Result<Summary, LogError> {
+    pub(in crate::log) fn summary(&mut self, paths: SegmentPaths<'_>) -> Result<Summary, LogError> {
         Ok(Summary {
             base: self.base,
             size: self.size,
             next: self.next,
             index_bytes: self.index_bytes(),
-            max: self.max_stamp(home)?,
+            max: self.max_stamp(paths)?,
             // The next start then builds the index again, and so finds the hole and the transactions
             // that it may end, even without the `.corrupt` file.
             txn_sum: self.txn_sum.filter(|_| !self.txns_incomplete),
@@ -49,20 +52,26 @@ impl Segment {
 
     /// Writes the summary unless the file has it already: writing would expose a durable one to a
     /// power cut again.
-    pub(in crate::log) fn update_summary(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        if self.read_summary(home)? == Some(self.summary(home)?) {
+    pub(in crate::log) fn update_summary(
+        &mut self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<(), LogError> {
+        if self.read_summary(paths)? == Some(self.summary(paths)?) {
             return Ok(());
         }
-        self.write_summary(home)
+        self.write_summary(paths)
     }
 
     /// A full disk is no error: the scrubber writes the summary later.
-    pub(in crate::log) fn write_summary(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        let text = self.summary(home)?.text();
-        let file = home.dir.fs().open(&home.path(self.base, names::SUMMARY), OpenMode::Truncate);
+    pub(in crate::log) fn write_summary(
+        &mut self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<(), LogError> {
+        let text = self.summary(paths)?.text();
+        let file = paths.dir.fs().open(&paths.path(self.base, names::SUMMARY), OpenMode::Truncate);
         let written = match file.and_then(|f| f.write_all_at(&[text.as_bytes()], 0)) {
             Err(e) if is_missing(&e) => Ok(()),
-            done => done.map_err(|e| home.fault("writing", self.base, names::SUMMARY, e)),
+            done => done.map_err(|e| paths.fault("writing", self.base, names::SUMMARY, e)),
         };
         match written {
             Err(LogError::Full(_)) => Ok(()),
@@ -74,10 +83,10 @@ impl Segment {
     /// rebuilt first.
     pub(in crate::log) fn txn_entries(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
     ) -> Result<Option<Vec<TxnEntry>>, LogError> {
         let mut entries =
-            if self.has_txns { txn_index::read(home, self.base)? } else { Some(Vec::new()) };
+            if self.has_txns { txn_index::read(paths, self.base)? } else { Some(Vec::new()) };
         if let Some(entries) = &mut entries {
             entries.extend_from_slice(&self.txns_unstored);
         }
@@ -116,18 +125,18 @@ impl Segment {
     /// Rebuilds the offset and time indexes from the batches.
     pub(in crate::log) fn rebuild_indexes(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         config: &LogConfig,
     ) -> Result<(), LogError> {
-        self.offsets.close(home.dir.files());
-        self.times.close(home.dir.files());
-        let mut walk = self.walk(home, self.base)?;
+        self.offsets.close(paths.dir.files());
+        self.times.close(paths.dir.files());
+        let mut walk = self.walk(paths, self.base)?;
         walk.expect_bytes(usize::MAX);
         let (size, known) = (self.size, self.contents.clone());
         self.start_over();
-        while let Some(item) = self.step(home, &mut walk)? {
+        while let Some(item) = self.step(paths, &mut walk)? {
             match item {
-                Item::Batch(_, h) => self.note(home, &h, config)?,
+                Item::Batch(_, h) => self.note(paths, &h, config)?,
                 Item::Corrupt(hole) => {
                     self.contents.copy_epochs(&known, &hole.offsets);
                     self.note_hole(&hole);
@@ -138,20 +147,20 @@ impl Segment {
         if known.complete {
             self.contents = known;
         }
-        self.seal(home)
+        self.seal(paths)
     }
 
     /// Replaces the offset and time indexes by these entries.
     pub(in crate::log) fn install_indexes(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         offsets: Vec<u8>,
         times: Vec<u8>,
     ) -> Result<(), LogError> {
-        self.offsets.replace(home.dir.files(), offsets);
-        self.times.replace(home.dir.files(), times);
+        self.offsets.replace(paths.dir.files(), offsets);
+        self.times.replace(paths.dir.files(), times);
         self.index_unsynced = true;
-        self.store(home)
+        self.store(paths)
     }
 
     /// Bytes that the offset index file and the time index file should have; `None` for a file that
@@ -168,13 +177,17 @@ impl Segment {
     }
 
     /// Removes the transaction index entries from `end` on.
-    pub(super) fn truncate_txns(&mut self, home: Home<'_>, end: Offset) -> Result<(), LogError> {
-        let Some(mut entries) = self.txn_entries(home)? else { return Ok(()) };
+    pub(super) fn truncate_txns(
+        &mut self,
+        paths: SegmentPaths<'_>,
+        end: Offset,
+    ) -> Result<(), LogError> {
+        let Some(mut entries) = self.txn_entries(paths)? else { return Ok(()) };
         entries.retain(|t| t.last_offset < end);
         self.txn_sum = self.txn_sum.map(|_| txn_index::sum(&entries));
         self.txns_unstored.retain(|t| t.last_offset < end);
         match self.has_txns {
-            true => txn_index::truncate(home, self.base, entries.len() - self.txns_unstored.len()),
+            true => txn_index::truncate(paths, self.base, entries.len() - self.txns_unstored.len()),
             false => Ok(()),
         }
     }

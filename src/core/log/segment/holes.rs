@@ -14,7 +14,7 @@ use crate::{
         CorruptRange,
         checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, field, verified},
         error::LogError,
-        log::Home,
+        log::SegmentPaths,
         names,
     },
 };
@@ -105,13 +105,13 @@ impl Hole {
         self.offsets.start < other.end && other.start < self.offsets.end
     }
 
-    pub(in crate::log) fn range(&self, home: Home<'_>, base: Offset) -> CorruptRange {
+    pub(in crate::log) fn range(&self, paths: SegmentPaths<'_>, base: Offset) -> CorruptRange {
         let Range { start: from, end: to } = self.offsets;
-        CorruptRange { from, to, file: home.path(base, names::LOG), cause: self.cause.to_string() }
+        CorruptRange { from, to, file: paths.path(base, names::LOG), cause: self.cause.to_string() }
     }
 
-    pub(in crate::log) fn error(&self, home: Home<'_>, base: Offset) -> LogError {
-        LogError::Unreadable(Box::new(self.range(home, base)))
+    pub(in crate::log) fn error(&self, paths: SegmentPaths<'_>, base: Offset) -> LogError {
+        LogError::Unreadable(Box::new(self.range(paths, base)))
     }
 }
 
@@ -166,7 +166,7 @@ impl Segment {
     /// Records a hole that a walk found.
     pub(in crate::log) fn add_hole(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         mut hole: Hole,
     ) -> Result<(), LogError> {
         let (same, mut holes): (Vec<_>, Vec<_>) =
@@ -181,13 +181,13 @@ impl Segment {
             hole.cause = known.cause;
         }
         holes.push(hole);
-        self.set_holes(home, holes)
+        self.set_holes(paths, holes)
     }
 
     /// Replaces the holes. They inherit the taint of those that they overlap.
     pub(in crate::log) fn set_holes(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         mut holes: Vec<Hole>,
     ) -> Result<(), LogError> {
         holes.retain(|h| h.offsets.end > self.deleted_below.max(h.offsets.start));
@@ -206,67 +206,76 @@ impl Segment {
             }
             if is_new {
                 tracing::error!(
-                    partition = %home.tp,
+                    partition = %paths.tp,
                     "Replica is corrupt: {}. The records will be fetched from another replica; if \
                      none has them, see `vltava scrub --help`, or `vltava storage accept-copy` \
                      after a restore from a copy of a running node",
-                    hole.range(home, self.base),
+                    hole.range(paths, self.base),
                 );
             }
         }
         if holes == self.holes() {
             return Ok(());
         }
-        let ranges: Arc<[_]> = holes.iter().map(|h| h.range(home, self.base)).collect();
+        let ranges: Arc<[_]> = holes.iter().map(|h| h.range(paths, self.base)).collect();
         if holes.is_empty() {
             self.holes = None;
-            return home.remove(self.base, names::CORRUPT);
+            return paths.remove(self.base, names::CORRUPT);
         }
-        home.dir.corrupt_logs().register(home.tp, self.base, &ranges);
+        paths.dir.corrupt_logs().register(paths.tp, self.base, &ranges);
         self.holes = Some(Box::new(Holes { list: holes, is_stored: false, _registered: ranges }));
         self.suspect = true;
-        self.write_holes(home)
+        self.write_holes(paths)
     }
 
     /// Records that the producer state was derived across the holes.
-    pub(in crate::log) fn taint_producers(&mut self, home: Home<'_>) -> Result<(), LogError> {
+    pub(in crate::log) fn taint_producers(
+        &mut self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<(), LogError> {
         let taint = |hole: &Hole| Hole { taint: Taint::Producers, ..hole.clone() };
-        self.set_holes(home, self.holes().iter().map(taint).collect())
+        self.set_holes(paths, self.holes().iter().map(taint).collect())
     }
 
     /// Writes again what shows that records are missing, if it is gone too. The next start would
     /// take them for compacted.
-    pub(in crate::log) fn restore_evidence(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        let path = home.path(self.base, names::CORRUPT);
+    pub(in crate::log) fn restore_evidence(
+        &mut self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<(), LogError> {
+        let path = paths.path(self.base, names::CORRUPT);
         if !self.holes().is_empty()
-            && home.dir.read_text(&path, CHECKPOINT_BYTES_MAX)? != Some(text(self.holes()))
+            && paths.dir.read_text(&path, CHECKPOINT_BYTES_MAX)? != Some(text(self.holes()))
         {
-            self.write_holes(home)?;
+            self.write_holes(paths)?;
         }
-        if self.next.is_some() && self.max.is_some() && self.read_summary(home)?.is_none() {
-            self.write_summary(home)?;
+        if self.next.is_some() && self.max.is_some() && self.read_summary(paths)?.is_none() {
+            self.write_summary(paths)?;
         }
         Ok(())
     }
 
     /// Whether the next start will know that the producer state was derived across a hole here, if
     /// it was. Tries again to record that.
-    pub(in crate::log) fn store_taint(&mut self, home: Home<'_>) -> Result<bool, LogError> {
+    pub(in crate::log) fn store_taint(
+        &mut self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<bool, LogError> {
         let is_pending = |segment: &Self| {
             let unstored = segment.holes.as_ref().filter(|holes| !holes.is_stored);
             unstored.is_some_and(|holes| holes.list.iter().any(|h| h.taint == Taint::Producers))
         };
         if is_pending(self) {
-            self.write_holes(home)?;
+            self.write_holes(paths)?;
         }
         Ok(!is_pending(self))
     }
 
-    fn write_holes(&mut self, home: Home<'_>) -> Result<(), LogError> {
+    fn write_holes(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
         let Some(holes) = &mut self.holes else { return Ok(()) };
-        let path = home.path(self.base, names::CORRUPT);
+        let path = paths.path(self.base, names::CORRUPT);
         let written =
-            home.restore_folder().and_then(|()| home.dir.write_atomic(&path, &text(&holes.list)));
+            paths.restore_dir().and_then(|()| paths.dir.write_atomic(&path, &text(&holes.list)));
         holes.is_stored = written.is_ok();
         match written {
             Err(LogError::Full(_)) => Ok(()),

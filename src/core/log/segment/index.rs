@@ -2,7 +2,7 @@
 //! (`AbstractIndex.java`), without a map into memory.
 //!
 //! New entries gather in memory and go out in one write when there are many, when the segment is
-//! sealed, or never if the process dies: recovery makes them anew. A full disk only means that
+//! sealed, or never if the process dies: recovery rebuilds them. A full disk only means that
 //! they stay in memory longer.
 //!
 //! Only reading keeps the file open. A partition that is consumed at its end takes one descriptor,
@@ -18,7 +18,7 @@ use crate::{
     log::{
         error::LogError,
         files::{FileCache, FileRef},
-        log::{Home, flush::Unsynced},
+        log::{SegmentPaths, flush::Unsynced},
         names,
     },
 };
@@ -41,7 +41,7 @@ pub(super) struct EntryFile<const N: usize> {
     stored: u32,
     pending: Vec<u8>,
     created: bool,
-    /// The last entry in the file, if this process wrote it: every append asks for it.
+    /// The last entry in the file, if this process wrote it: every append needs it.
     last_stored: Option<[u8; N]>,
     /// Where the next search begins: who reads a log in order looks behind the last place.
     near: u32,
@@ -96,11 +96,11 @@ impl<const N: usize> EntryFile<N> {
     }
 
     /// Writes the gathered entries if they are many. A full disk is no error.
-    pub(super) fn spill(&mut self, home: Home<'_>, base: Offset) -> Result<(), LogError> {
+    pub(super) fn spill(&mut self, paths: SegmentPaths<'_>, base: Offset) -> Result<(), LogError> {
         if self.pending.is_empty() || !self.pending.len().is_multiple_of(PENDING_ENTRIES * N) {
             return Ok(());
         }
-        match self.store(home, base) {
+        match self.store(paths, base) {
             Err(LogError::Full(_)) => Ok(()),
             done => done,
         }
@@ -112,21 +112,21 @@ impl<const N: usize> EntryFile<N> {
     }
 
     /// Writes the gathered entries and creates the file even if there are none.
-    pub(super) fn store(&mut self, home: Home<'_>, base: Offset) -> Result<(), LogError> {
+    pub(super) fn store(&mut self, paths: SegmentPaths<'_>, base: Offset) -> Result<(), LogError> {
         if self.is_stored() {
             return Ok(());
         }
         let is_being_read = self.file.is_open();
-        let file = self.open(home, base, OpenMode::Create)?;
+        let file = self.open(paths, base, OpenMode::Create)?;
         if !is_being_read {
-            self.close(home.dir.files());
+            self.close(paths.dir.files());
         }
 
         let at = u64::from(self.stored) * N as u64;
         let written = if self.created { Ok(()) } else { file.set_len(at) };
         written
             .and_then(|()| file.write_all_at(&[&self.pending], at))
-            .map_err(|e| home.fault("writing", base, Self::SUFFIX, e))?;
+            .map_err(|e| paths.fault("writing", base, Self::SUFFIX, e))?;
         self.stored += self.pending_len();
         self.created = true;
         self.last_stored = self.pending.last_chunk().copied();
@@ -135,8 +135,8 @@ impl<const N: usize> EntryFile<N> {
     }
 
     /// The file, for a sync.
-    pub(super) fn unsynced(&self, home: Home<'_>, base: Offset) -> Unsynced {
-        Unsynced { path: home.path(base, Self::SUFFIX), file: self.file.clone() }
+    pub(super) fn unsynced(&self, paths: SegmentPaths<'_>, base: Offset) -> Unsynced {
+        Unsynced { path: paths.path(base, Self::SUFFIX), file: self.file.clone() }
     }
 
     pub(super) fn stored_bytes(&self) -> Option<u64> {
@@ -153,14 +153,14 @@ impl<const N: usize> EntryFile<N> {
     /// Entry `n`, which must be there.
     pub(super) fn get(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
         n: u32,
     ) -> Result<[u8; N], LogError> {
         let mut out = [0; N];
         match n.checked_sub(self.stored) {
             Some(at) => out.copy_from_slice(&self.pending[at as usize * N..][..N]),
-            None => self.read(home, base, n, &mut out)?,
+            None => self.read(paths, base, n, &mut out)?,
         }
         Ok(out)
     }
@@ -168,14 +168,14 @@ impl<const N: usize> EntryFile<N> {
     /// The last entry.
     pub(super) fn last(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
     ) -> Result<Option<[u8; N]>, LogError> {
         if let Some(last) = self.pending.last_chunk().copied().or(self.last_stored) {
             return Ok(Some(last));
         }
         match self.len().checked_sub(1) {
-            Some(n) => self.get(home, base, n).map(Some),
+            Some(n) => self.get(paths, base, n).map(Some),
             None => Ok(None),
         }
     }
@@ -183,7 +183,7 @@ impl<const N: usize> EntryFile<N> {
     /// Splits the entries behind the last for which `below` holds; it must hold for all before.
     pub(super) fn split(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
         below: impl Fn(&[u8; N]) -> bool,
     ) -> Result<Split<N>, LogError> {
@@ -198,7 +198,7 @@ impl<const N: usize> EntryFile<N> {
         loop {
             let end = to.min(start + BLOCK_ENTRIES);
             let entries = &mut block[..(end - start) as usize];
-            self.read(home, base, start, entries.as_flattened_mut())?;
+            self.read(paths, base, start, entries.as_flattened_mut())?;
             let found = Split::of(entries, start, &below);
             if found.before.is_none() && start > from {
                 (to, behind) = (start, found.behind);
@@ -216,7 +216,7 @@ impl<const N: usize> EntryFile<N> {
     /// Keeps the first `n` entries.
     pub(super) fn truncate(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
         n: u32,
     ) -> Result<(), LogError> {
@@ -226,9 +226,9 @@ impl<const N: usize> EntryFile<N> {
         }
         self.pending = Vec::new();
         self.last_stored = None;
-        let file = self.open(home, base, OpenMode::ReadWrite)?;
+        let file = self.open(paths, base, OpenMode::ReadWrite)?;
         file.set_len(u64::from(n) * N as u64)
-            .map_err(|e| home.fault("cutting", base, Self::SUFFIX, e))?;
+            .map_err(|e| paths.fault("cutting", base, Self::SUFFIX, e))?;
         self.stored = n;
         Ok(())
     }
@@ -250,7 +250,7 @@ impl<const N: usize> EntryFile<N> {
 
     fn read(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
         n: u32,
         out: &mut [u8],
@@ -258,9 +258,9 @@ impl<const N: usize> EntryFile<N> {
         if out.is_empty() {
             return Ok(());
         }
-        let file = self.open(home, base, OpenMode::ReadWrite)?;
+        let file = self.open(paths, base, OpenMode::ReadWrite)?;
         let pos = u64::from(n) * N as u64;
-        let read = file.read_exact_at_if(home.may_wait, out, pos);
+        let read = file.read_exact_at_if(paths.may_wait, out, pos);
         if read.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::UnexpectedEof) {
             // The file was truncated. No batch confirms these entries, which gets it rebuilt.
             out.fill(0);
@@ -268,16 +268,16 @@ impl<const N: usize> EntryFile<N> {
         }
         // A search looks at places all over the file.
         let all = FileSlice { file, pos: 0, len: self.stored as usize * N };
-        read.map_err(|e| home.unread(base, Self::SUFFIX, all, e))
+        read.map_err(|e| paths.unread(base, Self::SUFFIX, all, e))
     }
 
     fn open(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
         mode: OpenMode,
     ) -> Result<Arc<dyn File>, LogError> {
-        home.open_cached(&mut self.file, base, Self::SUFFIX, mode)
+        paths.open_cached(&mut self.file, base, Self::SUFFIX, mode)
     }
 }
 
@@ -327,21 +327,21 @@ mod tests {
         let fs = sim(1);
         fs.create_dir_all(Path::new("/data/t-0")).unwrap();
         let (dir, tp) = (dir(&fs), TopicPartition::new("t", 0));
-        let home = Home::of(&dir, &tp);
+        let paths = SegmentPaths::of(&dir, &tp);
         let mut index = OffsetIndex::default();
 
         index.push([1; 8]);
-        index.store(home, 0).unwrap();
-        assert_eq!(index.last(home, 0).unwrap(), Some([1; 8]));
+        index.store(paths, 0).unwrap();
+        assert_eq!(index.last(paths, 0).unwrap(), Some([1; 8]));
         assert_eq!(dir.files().open_files(), 0);
 
-        index.split(home, 0, |_| true).unwrap();
+        index.split(paths, 0, |_| true).unwrap();
         index.push([2; 8]);
-        index.store(home, 0).unwrap();
+        index.store(paths, 0).unwrap();
         assert_eq!(dir.files().open_files(), 1);
 
-        index.truncate(home, 0, 1).unwrap();
-        assert_eq!(index.last(home, 0).unwrap(), Some([1; 8]));
+        index.truncate(paths, 0, 1).unwrap();
+        assert_eq!(index.last(paths, 0).unwrap(), Some([1; 8]));
     }
 
     #[test]
@@ -349,18 +349,18 @@ mod tests {
         let fs = sim(1);
         fs.create_dir_all(Path::new("/data/t-0")).unwrap();
         let (dir, tp) = (dir(&fs), TopicPartition::new("t", 0));
-        let home = Home::of(&dir, &tp);
+        let paths = SegmentPaths::of(&dir, &tp);
         for (stored, pending) in [(0, 0), (0, 3), (1, 0), (255, 1), (256, 0), (257, 2), (3000, 5)] {
             let entry = |n: u32| (2 * u64::from(n) + 1).to_be_bytes();
             let entry_before = |n: u32| n.checked_sub(1).map(entry);
             let mut index = OffsetIndex::default();
             (0..stored).for_each(|n| index.push(entry(n)));
-            index.store(home, 0).unwrap();
+            index.store(paths, 0).unwrap();
             (stored..stored + pending).for_each(|n| index.push(entry(n)));
             let len = stored + pending;
             // In order, and from there to places far away.
             for n in (0..=len).flat_map(|n| [n, n * 7919 % (len + 1)]) {
-                let split = index.split(home, 0, |e| *e < (2 * u64::from(n)).to_be_bytes());
+                let split = index.split(paths, 0, |e| *e < (2 * u64::from(n)).to_be_bytes());
                 let behind = (n < len).then(|| entry(n));
                 let want = Split { n, before: entry_before(n), behind };
                 assert_eq!(split.unwrap(), want, "{stored} and {pending}");

@@ -2,8 +2,8 @@
 //! file; which segment an offset belongs to is for `log`.
 
 pub(super) mod absent;
+mod buffering;
 mod derived;
-mod holding;
 pub(super) mod holes;
 pub(super) mod index;
 pub(super) mod rescue;
@@ -17,7 +17,7 @@ pub(super) mod window;
 use std::sync::Arc;
 
 use self::{
-    holding::Holder,
+    buffering::BufferState,
     holes::Holes,
     index::{OffsetIndex, TimeIndex, offset_entry, read_offset_entry, read_time_entry, time_entry},
     summary::Contents,
@@ -28,7 +28,7 @@ use super::{
     error::LogError,
     files::{FileCache, FileRef},
     gate::Permit,
-    log::{Home, flush::Unsynced},
+    log::{SegmentPaths, flush::Unsynced},
     names,
     producers::CompletedTxn,
     settings::LogConfig,
@@ -61,7 +61,7 @@ pub(super) struct Segment {
     file: FileRef,
     /// The size when the file was last opened. It may have been replaced while it was closed.
     pub(super) opened_at_size: u64,
-    holder: Option<Box<Holder>>,
+    buffer_state: Option<Box<BufferState>>,
     offsets: OffsetIndex,
     times: TimeIndex,
     /// Largest timestamp; `None` until it is looked up.
@@ -109,7 +109,7 @@ pub(super) struct Segment {
 impl Segment {
     /// A new, empty segment. Only the file of batches is made.
     pub(super) fn create(
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         base: Offset,
         config: &LogConfig,
         now_ms: i64,
@@ -119,9 +119,9 @@ impl Segment {
         out.times.reset();
         out.adopt(Contents::empty(base), (-1, base));
         out.txn_sum = Some(0);
-        let path = home.path(base, names::LOG);
-        let file = home.dir.files().get(&mut out.file, || home.create(&path));
-        let file = file.map_err(|e| home.fault("creating", base, names::LOG, e))?;
+        let path = paths.path(base, names::LOG);
+        let file = paths.dir.files().get(&mut out.file, || paths.create(&path));
+        let file = file.map_err(|e| paths.fault("creating", base, names::LOG, e))?;
         if config.preallocate {
             // Space taken in advance only saves time; without it the segment works as well.
             out.tail_dirty = file.set_len(config.segment_bytes).is_ok();
@@ -136,7 +136,7 @@ impl Segment {
             size,
             file: FileRef::default(),
             opened_at_size: 0,
-            holder: None,
+            buffer_state: None,
             offsets: OffsetIndex::default(),
             times: TimeIndex::default(),
             max: None,
@@ -181,7 +181,7 @@ impl Segment {
         }
     }
 
-    /// Forgets offset and time index, to make them anew.
+    /// Forgets offset and time index, to rebuild them.
     pub(super) fn reset_indexes(&mut self) {
         self.offsets.reset();
         self.times.reset();
@@ -190,10 +190,10 @@ impl Segment {
         self.index_unsynced = true;
     }
 
-    /// Removes the transaction index, to make it anew.
-    pub(super) fn reset_txns(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        let path = home.path(self.base, names::TXN_INDEX);
-        home.dir.fs().remove_file(&path).map_err(|e| home.dir.fault("removing", &path, e))?;
+    /// Removes the transaction index, to rebuild it.
+    pub(super) fn reset_txns(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
+        let path = paths.path(self.base, names::TXN_INDEX);
+        paths.dir.fs().remove_file(&path).map_err(|e| paths.dir.fault("removing", &path, e))?;
         self.has_txns = false;
         self.txns_unstored.clear();
         (self.txn_sum, self.txns_stale) = (Some(0), false);
@@ -202,25 +202,25 @@ impl Segment {
     }
 
     /// The file of batches, open.
-    pub(super) fn log_file(&mut self, home: Home<'_>) -> Result<Arc<dyn File>, LogError> {
-        if let Some(file) = self.held_file() {
+    pub(super) fn log_file(&mut self, paths: SegmentPaths<'_>) -> Result<Arc<dyn File>, LogError> {
+        if let Some(file) = self.buffered_file() {
             return Ok(file);
         }
         if !self.file.is_open() {
             self.opened_at_size = self.size;
         }
-        home.open_cached(&mut self.file, self.base, names::LOG, OpenMode::ReadWrite)
+        paths.open_cached(&mut self.file, self.base, names::LOG, OpenMode::ReadWrite)
     }
 
     /// Whether [`Segment::log_file`] needs no new descriptor.
     pub(super) fn is_open(&self) -> bool {
-        self.file.is_open() || self.held_file().is_some()
+        self.file.is_open() || self.buffered_file().is_some()
     }
 
     /// Whether `next` must go into a new segment (`LogSegment.shouldRoll`).
     pub(super) fn should_roll(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         next: Incoming,
         config: &LogConfig,
         now_ms: i64,
@@ -235,29 +235,29 @@ impl Segment {
         {
             return Ok(true);
         }
-        let first = self.first_timestamp(home)?;
+        let first = self.first_timestamp(paths)?;
         let age = if first >= 0 {
             next.max_timestamp.saturating_sub(first)
         } else {
             now_ms.saturating_sub(self.created_ms)
         };
         Ok(age > config.roll_after_ms(config.segment_jitter_ms)
-            && age > config.roll_after_ms(self.jitter_ms(home, config)))
+            && age > config.roll_after_ms(self.jitter_ms(paths, config)))
     }
 
-    /// Whether time alone asks for a new segment.
-    pub(super) fn is_due(&self, home: Home<'_>, config: &LogConfig, now_ms: i64) -> bool {
+    /// Whether time alone requires a new segment.
+    pub(super) fn is_due(&self, paths: SegmentPaths<'_>, config: &LogConfig, now_ms: i64) -> bool {
         self.size > 0
             && now_ms.saturating_sub(self.created_ms)
-                > config.roll_after_ms(self.jitter_ms(home, config))
+                > config.roll_after_ms(self.jitter_ms(paths, config))
     }
 
     /// Drawn from names, so that segments differ and a restart changes nothing.
-    fn jitter_ms(&self, home: Home<'_>, config: &LogConfig) -> i64 {
+    fn jitter_ms(&self, paths: SegmentPaths<'_>, config: &LogConfig) -> i64 {
         if config.segment_jitter_ms <= 0 {
             return 0;
         }
-        let mut seed = home.tp.to_string().into_bytes();
+        let mut seed = paths.tp.to_string().into_bytes();
         seed.extend_from_slice(&self.base.to_be_bytes());
         i64::from(crc32c(&seed)) % config.segment_jitter_ms.saturating_add(1)
     }
@@ -266,16 +266,16 @@ impl Segment {
     /// appends `is_awaited` by readers.
     pub(super) fn write(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         parts: &[&[u8]],
         is_awaited: bool,
     ) -> Result<(), LogError> {
-        let file = self.log_file(home)?;
+        let file = self.log_file(paths)?;
         let write = if is_awaited { File::write_tail } else { File::write_all_at };
         if let Err(e) = write(&*file, parts, self.size) {
             // What got there lies behind the end: the next append overwrites it.
             self.tail_dirty = file.set_len(self.size).is_err();
-            return Err(home.fault("appending to", self.base, names::LOG, e));
+            return Err(paths.fault("appending to", self.base, names::LOG, e));
         }
         Ok(())
     }
@@ -283,13 +283,13 @@ impl Segment {
     /// Counts a batch that lies at the end, and indexes it.
     pub(super) fn note(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         header: &BatchHeader,
         config: &LogConfig,
     ) -> Result<(), LogError> {
         let (last_offset, size, max_timestamp) =
             (header.last_offset(), header.size, header.max_timestamp);
-        let mut max = self.max_stamp(home)?;
+        let mut max = self.max_stamp(paths)?;
         self.anchor(header);
         self.contents.add(header);
         if max_timestamp > max.0 {
@@ -301,9 +301,9 @@ impl Segment {
         }
         if self.since_entry > config.index_interval_bytes {
             self.offsets.push(offset_entry(self.base, last_offset, self.size));
-            self.offsets.spill(home, self.base)?;
-            self.push_time(home, max)?;
-            self.times.spill(home, self.base)?;
+            self.offsets.spill(paths, self.base)?;
+            self.push_time(paths, max)?;
+            self.times.spill(paths, self.base)?;
             self.since_entry = 0;
             self.index_unsynced = true;
         }
@@ -312,8 +312,12 @@ impl Segment {
         Ok(())
     }
 
-    fn push_time(&mut self, home: Home<'_>, (timestamp, at): Stamp) -> Result<(), LogError> {
-        let last = self.times.last(home, self.base)?;
+    fn push_time(
+        &mut self,
+        paths: SegmentPaths<'_>,
+        (timestamp, at): Stamp,
+    ) -> Result<(), LogError> {
+        let last = self.times.last(paths, self.base)?;
         let last = last.map_or(-1, |e| read_time_entry(self.base, &e).0);
         if timestamp > last {
             self.times.push(time_entry(self.base, timestamp, at));
@@ -322,15 +326,15 @@ impl Segment {
     }
 
     /// Writes index entries that fill memory. A full disk is no error.
-    pub(super) fn store_heavy(&mut self, home: Home<'_>) -> Result<(), LogError> {
+    pub(super) fn store_heavy(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
         if self.offsets.is_heavy() || self.times.is_heavy() {
-            self.store(home)?;
+            self.store(paths)?;
         }
         Ok(())
     }
 
-    fn store(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        for done in [self.offsets.store(home, self.base), self.times.store(home, self.base)] {
+    fn store(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
+        for done in [self.offsets.store(paths, self.base), self.times.store(paths, self.base)] {
             match done {
                 Ok(()) | Err(LogError::Full(_)) => {}
                 Err(e) => return Err(e),
@@ -341,49 +345,49 @@ impl Segment {
 
     /// Makes the files what Kafka expects of a segment that takes no more appends: last time
     /// entry, indexes complete, nothing behind the last batch. A full disk is no error: the
-    /// indexes stay in memory and the next start makes them anew.
-    pub(super) fn seal(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        self.trim(home)?;
-        let max = self.max_stamp(home)?;
+    /// indexes stay in memory and the next start rebuilds them.
+    pub(super) fn seal(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
+        self.trim(paths)?;
+        let max = self.max_stamp(paths)?;
         if self.size > 0 {
-            self.push_time(home, max)?;
+            self.push_time(paths, max)?;
         }
         if self.has_txns || !(self.offsets.is_stored() && self.times.is_stored()) {
             self.index_unsynced = true;
         }
-        self.store_txns(home)?;
-        self.store(home)?;
-        self.write_summary(home)
+        self.store_txns(paths)?;
+        self.store(paths)?;
+        self.write_summary(paths)
     }
 
     /// Frees what lies behind the last batch, such as space that this process, or one that was
     /// killed, has preallocated.
-    pub(super) fn trim(&mut self, home: Home<'_>) -> Result<(), LogError> {
+    pub(super) fn trim(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
         if self.tail_dirty {
-            self.log_file(home)?
+            self.log_file(paths)?
                 .set_len(self.size)
-                .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
+                .map_err(|e| paths.fault("cutting", self.base, names::LOG, e))?;
             self.tail_dirty = false;
         }
         Ok(())
     }
 
     /// The file of batches, for a sync.
-    pub(super) fn data_file(&self, home: Home<'_>) -> Unsynced {
-        Unsynced { path: home.path(self.base, names::LOG), file: self.file.clone() }
+    pub(super) fn data_file(&self, paths: SegmentPaths<'_>) -> Unsynced {
+        Unsynced { path: paths.path(self.base, names::LOG), file: self.file.clone() }
     }
 
     /// The index files, for a sync. Empty if the disk was too full to write them.
-    pub(super) fn index_files(&self, home: Home<'_>) -> Vec<Unsynced> {
+    pub(super) fn index_files(&self, paths: SegmentPaths<'_>) -> Vec<Unsynced> {
         let mut out = Vec::new();
         if self.offsets.is_stored() && self.times.is_stored() {
-            out.push(self.offsets.unsynced(home, self.base));
-            out.push(self.times.unsynced(home, self.base));
+            out.push(self.offsets.unsynced(paths, self.base));
+            out.push(self.times.unsynced(paths, self.base));
         }
         if self.has_txns {
-            out.push(Unsynced::at(home.path(self.base, names::TXN_INDEX)));
+            out.push(Unsynced::at(paths.path(self.base, names::TXN_INDEX)));
             // Nothing else shows that there should be a transaction index.
-            out.push(Unsynced::at(home.path(self.base, names::SUMMARY)));
+            out.push(Unsynced::at(paths.path(self.base, names::SUMMARY)));
         }
         out
     }
@@ -397,11 +401,11 @@ impl Segment {
     /// offset of the batch that begins there.
     pub(super) fn boundary(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         limit: u64,
     ) -> Result<Option<(u64, Offset)>, LogError> {
         let base = self.base;
-        let split = self.offsets.split(home, base, |e| read_offset_entry(base, e).1 <= limit)?;
+        let split = self.offsets.split(paths, base, |e| read_offset_entry(base, e).1 <= limit)?;
         let (last, pos) = match split.before {
             Some(e) => read_offset_entry(base, &e),
             None => return Ok(None),
@@ -410,30 +414,30 @@ impl Segment {
     }
 
     /// When the file last changed, in milliseconds since the epoch.
-    pub(super) fn appended_ms(&mut self, home: Home<'_>) -> Result<i64, LogError> {
+    pub(super) fn appended_ms(&mut self, paths: SegmentPaths<'_>) -> Result<i64, LogError> {
         if let Some(ms) = self.appended_ms {
             return Ok(ms);
         }
-        let ms = self.log_file(home)?.modified_ms().map_err(|e| {
-            home.fault("reading the modification time of", self.base, names::LOG, e)
+        let ms = self.log_file(paths)?.modified_ms().map_err(|e| {
+            paths.fault("reading the modification time of", self.base, names::LOG, e)
         })?;
         self.appended_ms = Some(ms);
         Ok(ms)
     }
 
-    /// Drops the batch or hole that holds `offset` and all after it; tells the offset where the
+    /// Drops the batch or hole that holds `offset` and all after it; returns the offset where the
     /// segment ends now.
     pub(super) fn truncate(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         offset: Offset,
         permit: &Permit,
     ) -> Result<Offset, LogError> {
-        let mut walk = self.walk(home, offset)?;
+        let mut walk = self.walk(paths, offset)?;
         // In a compacted log the last batch may end below the log end offset.
         let mut batches_end = self.base;
         let (pos, end) = loop {
-            match self.step(home, &mut walk)? {
+            match self.step(paths, &mut walk)? {
                 Some(Item::Batch(_, h)) if h.last_offset() < offset => {
                     batches_end = h.next_offset()
                 }
@@ -450,14 +454,14 @@ impl Segment {
         self.contents.truncate(batches_end);
         let mut holes = self.holes().to_vec();
         holes.iter_mut().for_each(|h| h.offsets.end = h.offsets.end.min(end));
-        self.set_holes(home, holes)?;
-        self.cut(home, pos, permit)?;
+        self.set_holes(paths, holes)?;
+        self.cut(paths, pos, permit)?;
         let base = self.base;
-        let keep = self.offsets.split(home, base, |e| read_offset_entry(base, e).1 < pos)?.n;
-        self.offsets.truncate(home, base, keep)?;
-        let keep = self.times.split(home, base, |e| read_time_entry(base, e).1 < end)?.n;
-        self.times.truncate(home, base, keep)?;
-        self.truncate_txns(home, end)?;
+        let keep = self.offsets.split(paths, base, |e| read_offset_entry(base, e).1 < pos)?.n;
+        self.offsets.truncate(paths, base, keep)?;
+        let keep = self.times.split(paths, base, |e| read_time_entry(base, e).1 < end)?.n;
+        self.times.truncate(paths, base, keep)?;
+        self.truncate_txns(paths, end)?;
         self.since_entry = 0;
         self.index_unsynced = true;
         self.max = None;
@@ -465,25 +469,25 @@ impl Segment {
             self.first_timestamp = None;
             *self.contents = Contents::empty(base);
         }
-        self.max_stamp(home)?;
+        self.max_stamp(paths)?;
         Ok(end)
     }
 
     /// Ends the file at position `pos`, durably.
     pub(super) fn cut(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         pos: u64,
         permit: &Permit,
     ) -> Result<(), LogError> {
-        let path = home.path(self.base, names::LOG);
-        home.dir.uncover(&path)?;
-        let file = self.log_file(home)?;
+        let path = paths.path(self.base, names::LOG);
+        paths.dir.uncover(&path)?;
+        let file = self.log_file(paths)?;
         permit
             .truncate(&*file, pos)
-            .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
-        home.dir.sync_log_file(&*file, &path)?;
-        self.stop_holding();
+            .map_err(|e| paths.fault("cutting", self.base, names::LOG, e))?;
+        paths.dir.sync_log_file(&*file, &path)?;
+        self.stop_buffering();
         self.size = pos;
         self.opened_at_size = self.opened_at_size.min(pos);
         self.tail_dirty = false;
@@ -492,23 +496,27 @@ impl Segment {
 
     /// Adds a completed transaction to the index if it was aborted. If the disk is full, it waits
     /// in memory.
-    pub(super) fn note_txn(&mut self, home: Home<'_>, txn: &CompletedTxn) -> Result<(), LogError> {
+    pub(super) fn note_txn(
+        &mut self,
+        paths: SegmentPaths<'_>,
+        txn: &CompletedTxn,
+    ) -> Result<(), LogError> {
         if txn.aborted {
             let entry = TxnEntry::of(txn);
             self.txn_sum = self.txn_sum.map(|sum| sum.wrapping_add(txn_index::sum(&[entry])));
             self.txns_unstored.push(entry);
             self.last_abort = self.last_abort.max(entry.last_offset);
             self.index_unsynced = true;
-            self.store_txns(home)?;
+            self.store_txns(paths)?;
         }
         Ok(())
     }
 
-    fn store_txns(&mut self, home: Home<'_>) -> Result<(), LogError> {
+    fn store_txns(&mut self, paths: SegmentPaths<'_>) -> Result<(), LogError> {
         if self.txns_unstored.is_empty() {
             return Ok(());
         }
-        match txn_index::append(home, self.base, &self.txns_unstored) {
+        match txn_index::append(paths, self.base, &self.txns_unstored) {
             Ok(()) => {
                 self.has_txns = true;
                 self.txns_unstored = Vec::new();
@@ -526,7 +534,7 @@ impl Segment {
 
     /// Lets go of the open files.
     pub(super) fn close_files(&mut self, files: &FileCache) {
-        self.stop_holding();
+        self.stop_buffering();
         files.forget(&mut self.file);
         self.offsets.close(files);
         self.times.close(files);

@@ -29,7 +29,7 @@ use crate::{
         Log, LogDir, LogError,
         error::is_full,
         integrity::{Interrupted, LogAccess},
-        log::Home,
+        log::SegmentPaths,
         names,
     },
 };
@@ -82,19 +82,19 @@ impl Log {
         &mut self,
         positions: Range<usize>,
     ) -> Result<Vec<Deleted>, LogError> {
-        let (home, version) = (Home::of(&self.dir, &self.tp), (self.id, self.truncations));
-        let is_open = |s: &&mut Segment| s.file.is_open() || s.held_file().is_some();
+        let (paths, version) = (SegmentPaths::of(&self.dir, &self.tp), (self.id, self.truncations));
+        let is_open = |s: &&mut Segment| s.file.is_open() || s.buffered_file().is_some();
         let is_sole_replica = self.integrity.is_sole_replica;
         let mut found = Vec::new();
         for segment in self.segments[positions].iter_mut().filter(is_open) {
-            let (base, size, file) = (segment.base, segment.size, segment.log_file(home)?);
-            let path = home.path(base, names::LOG);
-            let fault = |e| home.dir.fault("checking", &path, e);
+            let (base, size, file) = (segment.base, segment.size, segment.log_file(paths)?);
+            let path = paths.path(base, names::LOG);
+            let fault = |e| paths.dir.fault("checking", &path, e);
             if size > 0
-                && is_gone(&**home.dir.fs(), &path).map_err(fault)?
+                && is_gone(&**paths.dir.fs(), &path).map_err(fault)?
                 && !file.is_empty().map_err(fault)?
             {
-                home.restore_folder()?;
+                paths.restore_dir()?;
                 let dir = Arc::clone(&self.dir);
                 found.push(Deleted { dir, version, base, path, file, size, is_sole_replica });
             }
@@ -161,7 +161,7 @@ impl Deleted {
         access.with(|log| {
             let tp = log.tp.clone();
             if let Some(segment) = self.segment(log) {
-                segment.request_scrub(Home::of(&self.dir, &tp));
+                segment.request_scrub(SegmentPaths::of(&self.dir, &tp));
             }
             Ok(())
         })?;
@@ -216,8 +216,9 @@ impl Deleted {
         }
 
         if segment.size > copied {
-            // The file that was found may lack appends that are held back.
-            let file = segment.log_file(Home::of(&self.dir, &tp)).map_err(Interrupted::Log)?;
+            // The file that was found may lack buffered appends.
+            let file =
+                segment.log_file(SegmentPaths::of(&self.dir, &tp)).map_err(Interrupted::Log)?;
             if segment.size - copied > rest_max {
                 return Ok(Next::CatchUp(file, segment.size));
             }
@@ -227,7 +228,7 @@ impl Deleted {
         fs.rename(tmp, &self.path)?;
         segment.close_files(self.dir.files());
         // A scrub of only the suspects has to read the copy too.
-        segment.request_scrub(Home::of(&self.dir, &tp));
+        segment.request_scrub(SegmentPaths::of(&self.dir, &tp));
         Ok(Next::Restored)
     }
 

@@ -1,5 +1,5 @@
-//! Walks over the batches of a segment file, header by header; the bodies are read only if asked
-//! for.
+//! Walks over the batches of a segment file, header by header; the bodies are read only on
+//! request.
 
 use std::{io, sync::Arc};
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     base::Offset,
-    log::{error::LogError, log::Home, names},
+    log::{error::LogError, log::SegmentPaths, names},
     record::BatchHeader,
 };
 
@@ -31,27 +31,27 @@ impl Segment {
     /// A walk that begins at or before the batch with `offset`, and checks CRCs from there on.
     pub(in crate::log) fn walk(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         offset: Offset,
     ) -> Result<Walk, LogError> {
-        let access = if home.may_wait { Access::Blocking } else { Access::Cached };
-        let (base, mut walk) = (self.base, Walk::new(self.log_file(home)?, self.layout(), access));
+        let access = if paths.may_wait { Access::Blocking } else { Access::Cached };
+        let (base, mut walk) = (self.base, Walk::new(self.log_file(paths)?, self.layout(), access));
         walk.check_crc_from(offset);
         if offset <= base {
             return Ok(walk);
         }
-        let split = self.offsets.split(home, base, |e| read_offset_entry(base, e).0 < offset)?;
+        let split = self.offsets.split(paths, base, |e| read_offset_entry(base, e).0 < offset)?;
         let (mut entry, mut back) = (split.before, 1_u32);
         while let Some(place) = entry.map(|e| read_offset_entry(base, &e)) {
             let confirmed =
                 if place.0 < offset && place != (base, 0) { walk.seek(place) } else { Ok(false) };
-            if confirmed.map_err(|e| self.read_error(home, &walk, e))? {
+            if confirmed.map_err(|e| self.read_error(paths, &walk, e))? {
                 break;
             }
-            self.request_scrub(home);
+            self.request_scrub(paths);
             back = back.saturating_mul(2);
             entry =
-                split.n.checked_sub(back).map(|n| self.offsets.get(home, base, n)).transpose()?;
+                split.n.checked_sub(back).map(|n| self.offsets.get(paths, base, n)).transpose()?;
         }
         Ok(walk)
     }
@@ -60,15 +60,15 @@ impl Segment {
     /// an index entry a little before those bounds, or stays if there is none.
     pub(in crate::log) fn jump(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         walk: &mut Walk,
         stop: Offset,
         max_bytes: usize,
     ) -> Result<(), LogError> {
         let limit = walk.pos().saturating_add(max_bytes as u64);
-        let Some((_, last)) = self.boundary(home, limit)? else { return Ok(()) };
+        let Some((_, last)) = self.boundary(paths, limit)? else { return Ok(()) };
 
-        let further = self.walk(home, last.min(stop))?;
+        let further = self.walk(paths, last.min(stop))?;
         if (walk.pos() + 1..=limit).contains(&further.pos()) && further.offset() <= stop {
             *walk = further;
         }
@@ -78,12 +78,12 @@ impl Segment {
     /// The next item of `walk`. A hole is recorded.
     pub(in crate::log) fn step(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         walk: &mut Walk,
     ) -> Result<Option<Item>, LogError> {
-        let item = walk.next_item().map_err(|e| self.read_error(home, walk, e))?;
+        let item = walk.next_item().map_err(|e| self.read_error(paths, walk, e))?;
         if let Some(Item::Corrupt(hole)) = &item {
-            self.add_hole(home, hole.clone())?;
+            self.add_hole(paths, hole.clone())?;
         }
         Ok(item)
     }
@@ -91,10 +91,10 @@ impl Segment {
     /// The next readable batch of `walk`, for callers that account for the recorded holes.
     pub(in crate::log) fn next_readable(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         walk: &mut Walk,
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        while let Some(item) = self.step(home, walk)? {
+        while let Some(item) = self.step(paths, walk)? {
             if let Item::Batch(pos, h) = item {
                 return Ok(Some((pos, h)));
             }
@@ -102,55 +102,60 @@ impl Segment {
         Ok(None)
     }
 
-    pub(in crate::log) fn read_error(&self, home: Home<'_>, walk: &Walk, e: io::Error) -> LogError {
-        home.unread(self.base, names::LOG, walk.ahead(), e)
+    pub(in crate::log) fn read_error(
+        &self,
+        paths: SegmentPaths<'_>,
+        walk: &Walk,
+        e: io::Error,
+    ) -> LogError {
+        paths.unread(self.base, names::LOG, walk.ahead(), e)
     }
 
-    pub(super) fn request_scrub(&mut self, home: Home<'_>) {
+    pub(super) fn request_scrub(&mut self, paths: SegmentPaths<'_>) {
         // A known hole explains entries that cannot be confirmed.
         if self.holes().is_empty() && !std::mem::replace(&mut self.suspect, true) {
-            home.dir.corrupt_logs().suspect(home.tp);
+            paths.dir.corrupt_logs().suspect(paths.tp);
         }
     }
 
     /// Position and header of the first batch that ends at or after `offset`.
     pub(in crate::log) fn locate(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         offset: Offset,
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        self.first_batch(home, offset, i64::MIN)
+        self.first_batch(paths, offset, i64::MIN)
     }
 
     /// Position and header of the first batch at or after offset `from` whose largest timestamp
     /// is at least `timestamp`.
     pub(in crate::log) fn locate_timestamp(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         timestamp: i64,
         from: Offset,
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
         let base = self.base;
         // Up to the last entry below `timestamp`, every batch is older.
-        let split = self.times.split(home, base, |e| read_time_entry(base, e).0 < timestamp)?;
-        let (_, after) = self.confirm_stamp(home, split.before)?;
-        self.first_batch(home, after.max(from), timestamp)
+        let split = self.times.split(paths, base, |e| read_time_entry(base, e).0 < timestamp)?;
+        let (_, after) = self.confirm_stamp(paths, split.before)?;
+        self.first_batch(paths, after.max(from), timestamp)
     }
 
     fn first_batch(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         from: Offset,
         timestamp: i64,
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        let mut walk = self.walk(home, from)?;
-        while let Some(item) = self.step(home, &mut walk)? {
+        let mut walk = self.walk(paths, from)?;
+        while let Some(item) = self.step(paths, &mut walk)? {
             match item {
                 Item::Batch(pos, h) if h.last_offset() >= from && h.max_timestamp >= timestamp => {
                     return Ok(Some((pos, h)));
                 }
                 Item::Corrupt(hole) if hole.offsets.end > from => {
-                    return Err(hole.error(home, self.base));
+                    return Err(hole.error(paths, self.base));
                 }
                 Item::Batch(..) | Item::Corrupt(_) => {}
             }
@@ -161,32 +166,32 @@ impl Segment {
     /// A time index entry if its batch has that timestamp; otherwise the start of the segment.
     fn confirm_stamp(
         &mut self,
-        home: Home<'_>,
+        paths: SegmentPaths<'_>,
         entry: Option<[u8; 12]>,
     ) -> Result<Stamp, LogError> {
         let Some(entry) = entry else { return Ok((-1, self.base)) };
         let (timestamp, offset) = read_time_entry(self.base, &entry);
-        match self.locate(home, offset) {
+        match self.locate(paths, offset) {
             Ok(Some((_, h))) if h.max_timestamp == timestamp => return Ok((timestamp, offset)),
-            Ok(_) | Err(LogError::Unreadable(_)) => self.request_scrub(home),
+            Ok(_) | Err(LogError::Unreadable(_)) => self.request_scrub(paths),
             Err(e) => return Err(e),
         }
         Ok((-1, self.base))
     }
 
     /// The largest timestamp of a readable batch, and the last offset of that batch.
-    pub(in crate::log) fn max_stamp(&mut self, home: Home<'_>) -> Result<Stamp, LogError> {
+    pub(in crate::log) fn max_stamp(&mut self, paths: SegmentPaths<'_>) -> Result<Stamp, LogError> {
         if let Some(max) = self.max {
             return Ok(max);
         }
-        let last = self.times.last(home, self.base)?;
-        let mut max = self.confirm_stamp(home, last)?;
+        let last = self.times.last(paths, self.base)?;
+        let mut max = self.confirm_stamp(paths, last)?;
         // The index may have lost its last entries. This is usually one batch, and a longer walk must
         // not start again for every page that is not cached.
-        let home = Home { may_wait: true, ..home };
-        let mut walk = self.walk(home, max.1)?;
+        let paths = SegmentPaths { may_wait: true, ..paths };
+        let mut walk = self.walk(paths, max.1)?;
         walk.check_crc_from(Offset::MAX);
-        while let Some((_, h)) = self.next_readable(home, &mut walk)? {
+        while let Some((_, h)) = self.next_readable(paths, &mut walk)? {
             if h.max_timestamp > max.0 {
                 max = (h.max_timestamp, h.last_offset());
             }
@@ -196,12 +201,15 @@ impl Segment {
     }
 
     /// The largest timestamp of the first readable batch; -1 if there is none.
-    pub(in crate::log) fn first_timestamp(&mut self, home: Home<'_>) -> Result<i64, LogError> {
+    pub(in crate::log) fn first_timestamp(
+        &mut self,
+        paths: SegmentPaths<'_>,
+    ) -> Result<i64, LogError> {
         if let Some(first) = self.first_timestamp {
             return Ok(first);
         }
-        let mut walk = self.walk(home, self.base)?;
-        let first = self.next_readable(home, &mut walk)?.map_or(-1, |(_, h)| h.max_timestamp);
+        let mut walk = self.walk(paths, self.base)?;
+        let first = self.next_readable(paths, &mut walk)?.map_or(-1, |(_, h)| h.max_timestamp);
         self.first_timestamp = (self.size > 0).then_some(first);
         Ok(first)
     }

@@ -8,7 +8,7 @@ use crate::{
     },
     log::{
         error::{LogError, is_missing},
-        log::Home,
+        log::SegmentPaths,
         names,
         producers::CompletedTxn,
     },
@@ -69,11 +69,11 @@ impl TxnEntry {
 /// All entries of a segment's index. `None` if it is missing, torn, of another version, or out of
 /// order.
 pub(in crate::log) fn read(
-    home: Home<'_>,
+    paths: SegmentPaths<'_>,
     base: Offset,
 ) -> Result<Option<Vec<TxnEntry>>, LogError> {
-    let fault = |e| home.fault("reading", base, names::TXN_INDEX, e);
-    let file = match home.dir.fs().open(&home.path(base, names::TXN_INDEX), OpenMode::Read) {
+    let fault = |e| paths.fault("reading", base, names::TXN_INDEX, e);
+    let file = match paths.dir.fs().open(&paths.path(base, names::TXN_INDEX), OpenMode::Read) {
         Err(e) if is_missing(&e) => return Ok(None),
         file => file.map_err(fault)?,
     };
@@ -82,9 +82,9 @@ pub(in crate::log) fn read(
         return Ok(None);
     };
     let mut bytes = vec![0; len];
-    let read = file.read_exact_at_if(home.may_wait, &mut bytes, 0);
+    let read = file.read_exact_at_if(paths.may_wait, &mut bytes, 0);
     let all = FileSlice { file, pos: 0, len };
-    read.map_err(|e| home.unread(base, names::TXN_INDEX, all, e))?;
+    read.map_err(|e| paths.unread(base, names::TXN_INDEX, all, e))?;
     let (entries, rest) = bytes.as_chunks::<ENTRY_BYTES>();
     let all: Option<Vec<_>> = entries.iter().map(TxnEntry::decode).collect();
     let ordered = |all: &Vec<TxnEntry>| all.is_sorted_by(|a, b| a.last_offset < b.last_offset);
@@ -98,27 +98,31 @@ pub(in crate::log) fn bytes(entries: &[TxnEntry]) -> Vec<u8> {
 
 /// Appends entries, creating the file if need be.
 pub(in crate::log) fn append(
-    home: Home<'_>,
+    paths: SegmentPaths<'_>,
     base: Offset,
     entries: &[TxnEntry],
 ) -> Result<(), LogError> {
     let bytes = bytes(entries);
     let write = || {
-        let file = home.open(base, names::TXN_INDEX, OpenMode::Create)?;
+        let file = paths.open(base, names::TXN_INDEX, OpenMode::Create)?;
         let len = file.len()?;
         file.write_all_at(&[&bytes], len).inspect_err(|_| {
             // A torn entry must not stay in front of later ones.
             _ = file.set_len(len);
         })
     };
-    write().map_err(|e| home.fault("writing", base, names::TXN_INDEX, e))
+    write().map_err(|e| paths.fault("writing", base, names::TXN_INDEX, e))
 }
 
 /// Keeps the first `keep` entries.
-pub(in crate::log) fn truncate(home: Home<'_>, base: Offset, keep: usize) -> Result<(), LogError> {
-    let file = home.open(base, names::TXN_INDEX, OpenMode::Create);
+pub(in crate::log) fn truncate(
+    paths: SegmentPaths<'_>,
+    base: Offset,
+    keep: usize,
+) -> Result<(), LogError> {
+    let file = paths.open(base, names::TXN_INDEX, OpenMode::Create);
     file.and_then(|f| f.set_len((keep * ENTRY_BYTES) as u64))
-        .map_err(|e| home.fault("truncating", base, names::TXN_INDEX, e))
+        .map_err(|e| paths.fault("truncating", base, names::TXN_INDEX, e))
 }
 
 /// A checksum to which entries can be added one at a time.
@@ -126,7 +130,7 @@ pub(in crate::log) fn sum(entries: &[TxnEntry]) -> u32 {
     entries.iter().fold(0, |sum, e| sum.wrapping_add(crc32c(&e.encode())))
 }
 
-/// Adds what has records in `from..upper` to `out`. Tells whether later segments can have none
+/// Adds what has records in `from..upper` to `out`. Returns whether later segments can have none
 /// (`TransactionIndex.collectAbortedTxns`).
 pub(in crate::log) fn collect(
     entries: &[TxnEntry],
@@ -173,14 +177,14 @@ mod tests {
             last_stable_offset,
         };
         let all = [e(5, 10, 11), e(12, 20, 15), e(15, 30, 31)];
-        let got = |from, upper| {
+        let actual_of = |from, upper| {
             let mut out = Vec::new();
             let done = collect(&all, from, upper, &mut out);
             (out.iter().map(|t| t.first_offset).collect::<Vec<_>>(), done)
         };
-        assert_eq!(got(0, 100), (vec![5, 12, 15], false));
-        assert_eq!(got(11, 15), (vec![12], true), "stable up to 15: nothing later matters");
-        assert_eq!(got(31, 100), (vec![], false));
-        assert_eq!(got(0, 11), (vec![5], true));
+        assert_eq!(actual_of(0, 100), (vec![5, 12, 15], false));
+        assert_eq!(actual_of(11, 15), (vec![12], true), "stable up to 15: nothing later matters");
+        assert_eq!(actual_of(31, 100), (vec![], false));
+        assert_eq!(actual_of(0, 11), (vec![5], true));
     }
 }

@@ -342,7 +342,7 @@ impl Walk {
     }
 
     /// Whether the current batch overlaps the one at `pos`, and the gap after that one explains it
-    /// as well as the gap before this one. No CRC tells which has the corrupt base offset.
+    /// as well as the gap before this one. No CRC shows which has the corrupt base offset.
     fn is_either_displaced(&mut self, pos: u64) -> io::Result<bool> {
         let (Ok(h), Ok(f)) = (self.header_at(self.pos)?, self.header_at(pos)?) else {
             return Ok(false);

@@ -40,9 +40,9 @@ pub(super) struct Window {
     /// Bytes from here on will hardly be needed, and get the minimum read-ahead.
     pub(super) horizon: u64,
     access: Access,
-    /// Begins with the bytes of `held`. The rest may be of another file.
+    /// Begins with the bytes of `cached`. The rest may be of another file.
     buf: Vec<u8>,
-    held: Range<u64>,
+    cached: Range<u64>,
 }
 
 impl Drop for Window {
@@ -64,7 +64,7 @@ impl Window {
             horizon: size,
             access,
             buf: Vec::new(),
-            held: 0..0,
+            cached: 0..0,
         }
     }
 
@@ -72,17 +72,17 @@ impl Window {
     pub(super) fn bytes(&mut self, pos: u64, len: usize) -> io::Result<&[u8]> {
         let left = usize::try_from(self.size.saturating_sub(pos)).unwrap_or(usize::MAX);
         let len = len.min(left);
-        if pos < self.held.start || pos + len as u64 > self.held.end {
+        if pos < self.cached.start || pos + len as u64 > self.cached.end {
             let useful = usize::try_from(self.horizon.saturating_sub(pos)).unwrap_or(usize::MAX);
             let ahead = self.read_ahead.min(useful).max(READ_AHEAD_MIN);
             self.fill(pos, len.max(ahead).min(left))?;
         }
-        Ok(&self.buf[(pos - self.held.start) as usize..][..len])
+        Ok(&self.buf[(pos - self.cached.start) as usize..][..len])
     }
 
     /// The file's bytes from `pos` on that are in the buffer.
     pub(super) fn buffered(&self, pos: u64) -> &[u8] {
-        let (start, end) = (self.held.start, self.held.end.min(self.eof));
+        let (start, end) = (self.cached.start, self.cached.end.min(self.eof));
         match (start..end).contains(&pos) {
             true => &self.buf[(pos - start) as usize..(end - start) as usize],
             false => &[],
@@ -92,13 +92,13 @@ impl Window {
     /// Whether `range` has the CRC-32C `crc`. Memory does not grow with a corrupt length.
     pub(super) fn has_crc(&mut self, range: Range<u64>, crc: u32) -> io::Result<bool> {
         let mut pos = range.start;
-        if self.held.start <= pos && range.end <= self.held.end {
+        if self.cached.start <= pos && range.end <= self.cached.end {
             return Ok(crc32c(self.bytes(pos, (range.end - pos) as usize)?) == crc);
         }
         let mut sum = Crc32c::default();
         while pos < range.end.min(self.eof) {
             let stop =
-                if self.held.contains(&pos) { self.held.end } else { pos + CHUNK_BYTES as u64 };
+                if self.cached.contains(&pos) { self.cached.end } else { pos + CHUNK_BYTES as u64 };
             let stop = stop.min(range.end);
             sum.update(self.bytes(pos, (stop - pos) as usize)?);
             pos = stop;
@@ -108,13 +108,13 @@ impl Window {
 
     /// `len` bytes from where the last read began.
     pub(super) fn ahead(&self, len: usize) -> FileSlice {
-        let pos = self.held.start;
+        let pos = self.cached.start;
         let left = usize::try_from(self.size.saturating_sub(pos)).unwrap_or(usize::MAX);
         FileSlice { file: Arc::clone(&self.file), pos, len: len.min(left) }
     }
 
     fn fill(&mut self, pos: u64, len: usize) -> io::Result<()> {
-        self.held = pos..pos;
+        self.cached = pos..pos;
         if self.buf.is_empty() {
             self.buf = SPARE.try_with(Cell::take).unwrap_or_default();
         }
@@ -148,7 +148,7 @@ impl Window {
                 }
             }
         }
-        self.held.end = pos + len as u64;
+        self.cached.end = pos + len as u64;
         Ok(())
     }
 }

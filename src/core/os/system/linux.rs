@@ -25,7 +25,7 @@ use crate::base::ports::Volume;
 /// The soft limit of open files is raised no further.
 pub(crate) const OPEN_FILES_MAX: u64 = u64::MAX;
 
-/// `syncfs` tells every failed write since Linux 5.17 only.
+/// `syncfs` reports every failed write since Linux 5.17 only.
 const SYNCFS_SINCE: (u32, u32) = (5, 17);
 /// Their magic numbers.
 const EXT4_AND_XFS: [u64; 2] = [0xef53, 0x5846_5342];
@@ -159,7 +159,7 @@ pub(crate) fn volume(path: &Path) -> Option<Box<dyn Volume>> {
 
 #[derive(Debug)]
 struct OsVolume {
-    /// Held open: it remembers which failures were told.
+    /// Held open: it remembers which failures were reported.
     dir: File,
     meminfo: File,
 }

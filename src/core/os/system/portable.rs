@@ -116,7 +116,7 @@ pub(crate) fn switch_user(_uid: u32, _gid: u32, _groups: &[u32]) -> io::Result<(
     unsupported("switching from root to the owner of the files")
 }
 
-/// The janitor of `vltava dev` kills the nodes.
+/// The reaper of `vltava dev` kills the nodes.
 pub(crate) fn set_parent_death_signal(_: Signal) -> io::Result<()> {
     Ok(())
 }

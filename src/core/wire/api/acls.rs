@@ -5,7 +5,7 @@
 use crate::base::ErrorCode;
 
 messages! {
-    /// Asks for the ACLs that fit a filter. Key 29.
+    /// Requests the ACLs that fit a filter. Key 29.
     request DescribeAclsRequest(DescribeAcls) => DescribeAclsResponse {
         resource_type_filter: i8;
         /// Null for any.

@@ -1,11 +1,11 @@
-//! Metrics of clients (KIP-714): which ones are asked for, and what clients send. Uses `base`.
+//! Metrics of clients (KIP-714): which ones are requested, and what clients send. Uses `base`.
 
 use bytes::Bytes;
 
 use crate::base::{ErrorCode, Uuid};
 
 messages! {
-    /// Asks which metrics the client is to send. Key 71.
+    /// Queries which metrics the client is to send. Key 71.
     request GetTelemetrySubscriptionsRequest(GetTelemetrySubscriptions)
         => GetTelemetrySubscriptionsResponse
     {

@@ -27,19 +27,19 @@ messages! {
         results: Vec<AlterReplicaLogDirTopicResult>;
     }
 
-    /// The answer for one topic.
+    /// The result for one topic.
     part AlterReplicaLogDirTopicResult {
         topic_name: String;
         partitions: Vec<AlterReplicaLogDirPartitionResult>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part AlterReplicaLogDirPartitionResult {
         partition_index: i32;
         error_code: ErrorCode;
     }
 
-    /// Asks what lies in the log directories of a broker. Key 35.
+    /// Describes the log directories of a broker. Key 35.
     request DescribeLogDirsRequest(DescribeLogDirs) => DescribeLogDirsResponse {
         /// Null for all.
         topics: Option<Vec<DescribableLogDirTopic>>;
@@ -107,14 +107,14 @@ messages! {
         results: Vec<UpdatableFeatureResult> = ..=1;
     }
 
-    /// The answer for one feature.
+    /// The result for one feature.
     part UpdatableFeatureResult {
         feature: String;
         error_code: ErrorCode;
         error_message: Option<String>;
     }
 
-    /// Asks for a producer id, or raises the epoch of one. Key 22.
+    /// Requests a producer id, or raises the epoch of one. Key 22.
     request InitProducerIdRequest(InitProducerId) => InitProducerIdResponse {
         transactional_id: Option<String>;
         transaction_timeout_ms: i32;

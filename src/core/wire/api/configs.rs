@@ -3,14 +3,14 @@
 use crate::base::ErrorCode;
 
 messages! {
-    /// Asks for configuration values. Key 32.
+    /// Requests configuration values. Key 32.
     request DescribeConfigsRequest(DescribeConfigs) => DescribeConfigsResponse {
         resources: Vec<DescribeConfigsResource>;
         include_synonyms: bool;
         include_documentation: bool = 3..;
     }
 
-    /// A topic, broker or group whose values are asked for.
+    /// A topic, broker or group whose values are requested.
     part DescribeConfigsResource {
         /// `ConfigResource.Type`: 2 topic, 4 broker, 8 broker logger, 16 client metrics, 32 group.
         resource_type: i8;
@@ -79,7 +79,7 @@ messages! {
         responses: Vec<AlterConfigsResourceResponse>;
     }
 
-    /// The answer for one resource.
+    /// The result for one resource.
     part AlterConfigsResourceResponse {
         error_code: ErrorCode;
         error_message: Option<String>;
@@ -115,7 +115,7 @@ messages! {
         responses: Vec<AlterConfigsResourceResponse>;
     }
 
-    /// Asks which resources have values of their own. Key 74.
+    /// Queries which resources have values of their own. Key 74.
     request ListConfigResourcesRequest(ListConfigResources) => ListConfigResourcesResponse {
         resource_types: Vec<i8> = 1..;
     }

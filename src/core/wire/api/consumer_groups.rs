@@ -44,7 +44,7 @@ messages! {
         topic_partitions: Vec<HeartbeatTopicPartitions>;
     }
 
-    /// Asks what consumer groups are doing. Key 69.
+    /// Describes consumer groups. Key 69.
     request ConsumerGroupDescribeRequest(ConsumerGroupDescribe)
         => ConsumerGroupDescribeResponse
     {

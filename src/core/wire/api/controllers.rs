@@ -1,6 +1,6 @@
-//! What brokers ask of Apache Kafka's controllers: to register, heartbeats, changes of ISRs, directories of
-//! replicas, producer ids, snapshots of the metadata, and the envelope that carries clients' requests. Asked
-//! only, never served. Uses `base`.
+//! What brokers request of Apache Kafka's controllers: to register, heartbeats, changes of ISRs,
+//! directories of replicas, producer ids, snapshots of the metadata, and the envelope that carries
+//! clients' requests. Sent only, never served. Uses `base`.
 
 use bytes::Bytes;
 
@@ -74,7 +74,7 @@ messages! {
         token_authenticated: bool;
     }
 
-    /// The answer to the client's request.
+    /// The response to the client's request.
     response EnvelopeResponse(Envelope) {
         /// With its header.
         response_data: Option<Bytes>;
@@ -203,7 +203,7 @@ messages! {
         should_shut_down: bool;
     }
 
-    /// Asks for a block of producer ids. Key 67.
+    /// Requests a block of producer ids. Key 67.
     request AllocateProducerIdsRequest(AllocateProducerIds) => AllocateProducerIdsResponse {
         broker_id: i32;
         broker_epoch: i64, default -1;

@@ -25,7 +25,7 @@ messages! {
         rack_id: String = 11..;
     }
 
-    /// Which follower asks, from version 15 (KIP-903).
+    /// The fetching follower, from version 15 (KIP-903).
     part ReplicaState {
         replica_id: i32, default -1;
         replica_epoch: i64, default -1;
@@ -61,7 +61,7 @@ messages! {
         partitions: Vec<i32>;
     }
 
-    /// Batches of every partition that was asked for, or that changed within a session.
+    /// Batches of every partition that was requested, or that changed within a session.
     response FetchResponse(Fetch) {
         throttle_time_ms: i32;
         error_code: ErrorCode = 7..;
@@ -70,7 +70,7 @@ messages! {
         node_endpoints: Vec<NodeEndpoint> = 16.., tag 0;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part FetchableTopicResponse {
         topic: String = ..=12;
         topic_id: Uuid = 13..;

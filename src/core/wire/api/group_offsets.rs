@@ -35,20 +35,20 @@ messages! {
         topics: Vec<OffsetCommitResponseTopic>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part OffsetCommitResponseTopic {
         name: String = ..=9;
         topic_id: Uuid = 10..;
         partitions: Vec<OffsetCommitResponsePartition>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part OffsetCommitResponsePartition {
         partition_index: i32;
         error_code: ErrorCode;
     }
 
-    /// Asks for committed offsets: of one group up to version 7, of several from version 8. Key 9.
+    /// Requests committed offsets: of one group up to version 7, of several from version 8. Key 9.
     request OffsetFetchRequest(OffsetFetch) => OffsetFetchResponse {
         group_id: String = ..=7;
         /// Null for every partition that has an offset.
@@ -151,13 +151,13 @@ messages! {
         topics: Vec<OffsetDeleteResponseTopic>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part OffsetDeleteResponseTopic {
         name: String;
         partitions: Vec<OffsetDeleteResponsePartition>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part OffsetDeleteResponsePartition {
         partition_index: i32;
         error_code: ErrorCode;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::base::ErrorCode;
 
 messages! {
-    /// Asks for the coordinator of groups or transactions. Key 10.
+    /// Requests the coordinator of groups or transactions. Key 10.
     request FindCoordinatorRequest(FindCoordinator) => FindCoordinatorResponse {
         key: String = ..=3;
         /// 0 group, 1 transaction, 2 share.
@@ -75,7 +75,7 @@ messages! {
         metadata: Bytes;
     }
 
-    /// Hands over the assignment (leader) or asks for it. Key 14.
+    /// Hands over the assignment (leader) or requests it. Key 14.
     request SyncGroupRequest(SyncGroup) => SyncGroupResponse {
         group_id: String;
         generation_id: i32;
@@ -136,14 +136,14 @@ messages! {
         members: Vec<MemberResponse> = 3..;
     }
 
-    /// The answer for one member.
+    /// The result for one member.
     part MemberResponse {
         member_id: String;
         group_instance_id: Option<String>;
         error_code: ErrorCode;
     }
 
-    /// Asks for the groups that this broker coordinates. Key 16.
+    /// Requests the groups that this broker coordinates. Key 16.
     request ListGroupsRequest(ListGroups) => ListGroupsResponse {
         states_filter: Vec<String> = 4..;
         types_filter: Vec<String> = 5..;
@@ -164,7 +164,7 @@ messages! {
         group_type: String = 5..;
     }
 
-    /// Asks for classic groups by name. Key 15.
+    /// Requests classic groups by name. Key 15.
     request DescribeGroupsRequest(DescribeGroups) => DescribeGroupsResponse {
         groups: Vec<String>;
         include_authorized_operations: bool = 3..;
@@ -209,7 +209,7 @@ messages! {
         results: Vec<DeletableGroupResult>;
     }
 
-    /// The answer for one group.
+    /// The result for one group.
     part DeletableGroupResult {
         group_id: String;
         error_code: ErrorCode;

@@ -3,7 +3,7 @@
 use crate::base::{ErrorCode, Uuid};
 
 messages! {
-    /// Asks for brokers, topics and leaders. Key 3.
+    /// Requests brokers, topics and leaders. Key 3.
     request MetadataRequest(Metadata) => MetadataResponse {
         /// Null for all topics; version 0 says so with an empty list.
         topics: Option<Vec<MetadataRequestTopic>>, null 1..;
@@ -25,7 +25,7 @@ messages! {
         cluster_id: Option<String> = 2..;
         controller_id: i32 = 1.., default -1;
         topics: Vec<MetadataResponseTopic>;
-        /// A bit a permission; `i32::MIN` if it was not asked for.
+        /// A bit a permission; `i32::MIN` if it was not requested.
         cluster_authorized_operations: i32 = 8..=10, default i32::MIN;
         error_code: ErrorCode = 13..;
     }
@@ -45,7 +45,7 @@ messages! {
         topic_id: Uuid = 10..;
         is_internal: bool = 1..;
         partitions: Vec<MetadataResponsePartition>;
-        /// A bit a permission; `i32::MIN` if it was not asked for.
+        /// A bit a permission; `i32::MIN` if it was not requested.
         topic_authorized_operations: i32 = 8.., default i32::MIN;
     }
 
@@ -61,7 +61,7 @@ messages! {
         offline_replicas: Vec<i32> = 5..;
     }
 
-    /// Asks for the cluster's id and nodes. Key 60.
+    /// Requests the cluster's id and nodes. Key 60.
     request DescribeClusterRequest(DescribeCluster) => DescribeClusterResponse {
         include_cluster_authorized_operations: bool;
         /// 1: brokers, 2: controllers.
@@ -91,7 +91,7 @@ messages! {
         is_fenced: bool = 2..;
     }
 
-    /// Asks for topics page by page (KIP-966). Key 75.
+    /// Requests topics page by page (KIP-966). Key 75.
     request DescribeTopicPartitionsRequest(DescribeTopicPartitions)
         => DescribeTopicPartitionsResponse {
         topics: Vec<TopicRequest>;

@@ -1,4 +1,4 @@
-//! ListOffsets, OffsetForLeaderEpoch, DeleteRecords, DescribeProducers: what is asked about the
+//! ListOffsets, OffsetForLeaderEpoch, DeleteRecords, DescribeProducers: requests about the
 //! ends of partition logs. Uses `base`.
 
 use crate::base::ErrorCode;
@@ -34,13 +34,13 @@ messages! {
         topics: Vec<ListOffsetsTopicResponse>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part ListOffsetsTopicResponse {
         name: String;
         partitions: Vec<ListOffsetsPartitionResponse>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part ListOffsetsPartitionResponse {
         partition_index: i32;
         error_code: ErrorCode;
@@ -50,7 +50,7 @@ messages! {
         leader_epoch: i32 = 4.., default -1;
     }
 
-    /// Asks where leader epochs end. Key 23.
+    /// Queries where leader epochs end. Key 23.
     request OffsetForLeaderEpochRequest(OffsetForLeaderEpoch) => OffsetForLeaderEpochResponse {
         /// The follower's id; -1 for a consumer, -2 for a tool.
         replica_id: i32 = 3.., default -2;
@@ -76,13 +76,13 @@ messages! {
         topics: Vec<OffsetForLeaderTopicResult>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part OffsetForLeaderTopicResult {
         topic: String;
         partitions: Vec<EpochEndOffset>;
     }
 
-    /// The largest epoch up to the one asked for, and its end; both -1 if there is none.
+    /// The largest epoch up to the requested one, and its end; both -1 if there is none.
     part EpochEndOffset {
         error_code: ErrorCode;
         partition: i32;
@@ -115,13 +115,13 @@ messages! {
         topics: Vec<DeleteRecordsTopicResult>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part DeleteRecordsTopicResult {
         name: String;
         partitions: Vec<DeleteRecordsPartitionResult>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part DeleteRecordsPartitionResult {
         partition_index: i32;
         /// The lowest start of all live replicas; -1 after an error.
@@ -129,7 +129,7 @@ messages! {
         error_code: ErrorCode;
     }
 
-    /// Asks which producers are active. Key 61.
+    /// Queries which producers are active. Key 61.
     request DescribeProducersRequest(DescribeProducers) => DescribeProducersResponse {
         topics: Vec<DescribeProducersTopic>;
     }
@@ -146,13 +146,13 @@ messages! {
         topics: Vec<DescribeProducersTopicResult>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part DescribeProducersTopicResult {
         name: String;
         partitions: Vec<DescribeProducersPartitionResult>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part DescribeProducersPartitionResult {
         partition_index: i32;
         error_code: ErrorCode;

@@ -82,7 +82,7 @@ messages! {
         error_message: Option<String>;
     }
 
-    /// Asks for the moves under way. Key 46.
+    /// Requests the moves under way. Key 46.
     request ListPartitionReassignmentsRequest(ListPartitionReassignments)
         => ListPartitionReassignmentsResponse {
         timeout_ms: i32, default 60000;

@@ -33,14 +33,14 @@ messages! {
         node_endpoints: Vec<NodeEndpoint> = 10.., tag 0;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part TopicProduceResponse {
         name: String = ..=12;
         topic_id: Uuid = 13..;
         partition_responses: Vec<PartitionProduceResponse>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part PartitionProduceResponse {
         index: i32;
         error_code: ErrorCode;
@@ -60,7 +60,7 @@ messages! {
         batch_index_error_message: Option<String>;
     }
 
-    /// The leader that a client should turn to instead (KIP-951).
+    /// The leader that a client should switch to instead (KIP-951).
     part LeaderIdAndEpoch {
         leader_id: i32, default -1;
         leader_epoch: i32, default -1;

@@ -4,7 +4,7 @@
 use crate::base::{ErrorCode, Uuid};
 
 messages! {
-    /// Asks for the state of the controllers' quorum. Key 55.
+    /// Requests the state of the controllers' quorum. Key 55.
     request DescribeQuorumRequest(DescribeQuorum) => DescribeQuorumResponse {
         topics: Vec<QuorumTopicRequest>;
     }
@@ -75,7 +75,7 @@ messages! {
         voter_id: i32;
         voter_directory_id: Uuid;
         listeners: Vec<QuorumListener>;
-        /// Whether the answer waits until the new voters are committed.
+        /// Whether the response waits until the new voters are committed.
         ack_when_committed: bool = 1.., default true;
     }
 
@@ -100,7 +100,7 @@ messages! {
         error_message: Option<String>;
     }
 
-    /// A voter tells where it listens now (KIP-853). Key 82.
+    /// A voter reports where it listens now (KIP-853). Key 82.
     request UpdateRaftVoterRequest(UpdateRaftVoter) => UpdateRaftVoterResponse {
         cluster_id: Option<String>;
         current_leader_epoch: i32;

@@ -5,7 +5,7 @@
 use crate::base::ErrorCode;
 
 messages! {
-    /// Asks for the quotas of entities. Key 48.
+    /// Requests the quotas of entities. Key 48.
     request DescribeClientQuotasRequest(DescribeClientQuotas) => DescribeClientQuotasResponse {
         components: Vec<QuotaFilterComponent>;
         /// Whether entities with further types are left out.

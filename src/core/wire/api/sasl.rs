@@ -31,7 +31,7 @@ messages! {
         session_lifetime_ms: i64 = 1..;
     }
 
-    /// Asks which credentials users have. Key 50.
+    /// Queries which credentials users have. Key 50.
     request DescribeUserScramCredentialsRequest(DescribeUserScramCredentials)
         => DescribeUserScramCredentialsResponse
     {

@@ -66,13 +66,13 @@ messages! {
         node_endpoints: Vec<NodeEndpoint>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part ShareFetchableTopicResponse {
         topic_id: Uuid;
         partitions: Vec<SharePartitionData>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part SharePartitionData {
         partition_index: i32;
         error_code: ErrorCode;
@@ -85,7 +85,7 @@ messages! {
         acquired_records: Vec<AcquiredRecords>;
     }
 
-    /// The leader that a client should turn to instead.
+    /// The leader that a client should switch to instead.
     part ShareLeader {
         leader_id: i32;
         leader_epoch: i32;
@@ -134,13 +134,13 @@ messages! {
         node_endpoints: Vec<NodeEndpoint>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part ShareAcknowledgeTopicResponse {
         topic_id: Uuid;
         partitions: Vec<ShareAcknowledgePartitionData>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part ShareAcknowledgePartitionData {
         partition_index: i32;
         error_code: ErrorCode;

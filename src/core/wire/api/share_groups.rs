@@ -37,7 +37,7 @@ messages! {
         partitions: Vec<i32>;
     }
 
-    /// Asks what share groups are doing. Key 77.
+    /// Describes share groups. Key 77.
     request ShareGroupDescribeRequest(ShareGroupDescribe) => ShareGroupDescribeResponse {
         group_ids: Vec<String>;
         include_authorized_operations: bool;
@@ -85,7 +85,7 @@ messages! {
         partitions: Vec<i32>;
     }
 
-    /// Asks where share groups stand. Key 90.
+    /// Describes share group offsets. Key 90.
     request DescribeShareGroupOffsetsRequest(DescribeShareGroupOffsets)
         => DescribeShareGroupOffsetsResponse
     {

@@ -4,7 +4,7 @@
 use crate::base::{ErrorCode, Uuid};
 
 messages! {
-    /// Sets the state of share partitions anew. Key 83.
+    /// Resets the state of share partitions. Key 83.
     request InitializeShareGroupStateRequest(InitializeShareGroupState)
         => InitializeShareGroupStateResponse
     {
@@ -44,7 +44,7 @@ messages! {
         error_message: Option<String>;
     }
 
-    /// Asks for the state of share partitions; leaders of older epochs are fenced. Key 84.
+    /// Requests the state of share partitions; leaders of older epochs are fenced. Key 84.
     request ReadShareGroupStateRequest(ReadShareGroupState) => ReadShareGroupStateResponse {
         group_id: String;
         topics: Vec<ReadStateData>;
@@ -56,7 +56,7 @@ messages! {
         partitions: Vec<ReadStatePartition>;
     }
 
-    /// A share partition and who asks.
+    /// A share partition and the requester.
     part ReadStatePartition {
         partition: i32;
         leader_epoch: i32;
@@ -145,7 +145,7 @@ messages! {
         results: Vec<StateResult>;
     }
 
-    /// Asks for the short form of the state; fences nobody. Key 87.
+    /// Requests the short form of the state; fences nobody. Key 87.
     request ReadShareGroupStateSummaryRequest(ReadShareGroupStateSummary)
         => ReadShareGroupStateSummaryResponse
     {

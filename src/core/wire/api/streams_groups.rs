@@ -73,7 +73,7 @@ messages! {
         partitions: Vec<i32>;
     }
 
-    /// Where an instance answers queries.
+    /// Where an instance serves queries.
     part StreamsEndpoint {
         host: String;
         port: u16;
@@ -112,7 +112,7 @@ messages! {
         status_detail: String;
     }
 
-    /// What an instance can be asked about.
+    /// What an instance can be queried about.
     part StreamsEndpointPartitions {
         user_endpoint: StreamsEndpoint;
         active_partitions: Vec<StreamsTopicPartitions>;
@@ -125,7 +125,7 @@ messages! {
         partitions: Vec<i32>;
     }
 
-    /// Asks what streams groups are doing. Key 89.
+    /// Describes streams groups. Key 89.
     request StreamsGroupDescribeRequest(StreamsGroupDescribe) => StreamsGroupDescribeResponse {
         group_ids: Vec<String>;
         include_authorized_operations: bool;
@@ -151,7 +151,7 @@ messages! {
         members: Vec<StreamsGroupMember>;
         authorized_operations: i32, default i32::MIN;
         topology_description: Option<StreamsTopologyDescription> = 1..;
-        /// 0 not asked for, 1 not kept, 2 an error, 3 there.
+        /// 0 not requested, 1 not kept, 2 an error, 3 there.
         topology_description_status: i8 = 1..;
         assignor_name: Option<String> = 1..;
     }

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use crate::base::ErrorCode;
 
 messages! {
-    /// Asks for a token. Key 38.
+    /// Requests a token. Key 38.
     request CreateDelegationTokenRequest(CreateDelegationToken) => CreateDelegationTokenResponse {
-        /// Null for who asks.
+        /// Null for the requester.
         owner_principal_type: Option<String> = 3..;
         owner_principal_name: Option<String> = 3..;
         renewers: Vec<CreatableRenewers>;
@@ -66,7 +66,7 @@ messages! {
         throttle_time_ms: i32;
     }
 
-    /// Asks for the tokens of owners. Key 41.
+    /// Requests the tokens of owners. Key 41.
     request DescribeDelegationTokenRequest(DescribeDelegationToken)
         => DescribeDelegationTokenResponse
     {

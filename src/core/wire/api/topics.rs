@@ -39,7 +39,7 @@ messages! {
         topics: Vec<CreatableTopicResult>;
     }
 
-    /// The answer for one topic.
+    /// The result for one topic.
     part CreatableTopicResult {
         name: String;
         topic_id: Uuid = 7..;
@@ -79,7 +79,7 @@ messages! {
         responses: Vec<DeletableTopicResult>;
     }
 
-    /// The answer for one topic.
+    /// The result for one topic.
     part DeletableTopicResult {
         name: Option<String>, null 6..;
         topic_id: Uuid = 6..;
@@ -114,7 +114,7 @@ messages! {
         results: Vec<CreatePartitionsTopicResult>;
     }
 
-    /// The answer for one topic.
+    /// The result for one topic.
     part CreatePartitionsTopicResult {
         name: String;
         error_code: ErrorCode;

@@ -31,7 +31,7 @@ messages! {
         transactional_id: String;
         producer_id: i64;
         producer_epoch: i16;
-        /// Only asks whether the partitions are in the transaction.
+        /// Only verifies whether the partitions are in the transaction.
         verify_only: bool;
         topics: Vec<AddPartitionsToTxnTopic>;
     }
@@ -50,19 +50,19 @@ messages! {
         results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult> = ..=3;
     }
 
-    /// The answers for one transaction.
+    /// The results for one transaction.
     part AddPartitionsToTxnResult {
         transactional_id: String;
         topic_results: Vec<AddPartitionsToTxnTopicResult>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part AddPartitionsToTxnTopicResult {
         name: String;
         results_by_partition: Vec<AddPartitionsToTxnPartitionResult>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part AddPartitionsToTxnPartitionResult {
         partition_index: i32;
         partition_error_code: ErrorCode;
@@ -99,7 +99,7 @@ messages! {
         producer_epoch: i16 = 5.., default -1;
     }
 
-    /// Tells leaders of partitions that transactions have ended. Key 27.
+    /// Notifies partition leaders that transactions have ended. Key 27.
     request WriteTxnMarkersRequest(WriteTxnMarkers) => WriteTxnMarkersResponse {
         markers: Vec<WritableTxnMarker>;
     }
@@ -128,19 +128,19 @@ messages! {
         markers: Vec<WritableTxnMarkerResult>;
     }
 
-    /// The answers for one producer.
+    /// The results for one producer.
     part WritableTxnMarkerResult {
         producer_id: i64;
         topics: Vec<WritableTxnMarkerTopicResult>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part WritableTxnMarkerTopicResult {
         name: String;
         partitions: Vec<WritableTxnMarkerPartitionResult>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part WritableTxnMarkerPartitionResult {
         partition_index: i32;
         error_code: ErrorCode;
@@ -180,20 +180,20 @@ messages! {
         topics: Vec<TxnOffsetCommitResponseTopic>;
     }
 
-    /// The answers for one topic.
+    /// The results for one topic.
     part TxnOffsetCommitResponseTopic {
         name: String = ..=5;
         topic_id: Uuid = 6..;
         partitions: Vec<TxnOffsetCommitResponsePartition>;
     }
 
-    /// The answer for one partition.
+    /// The result for one partition.
     part TxnOffsetCommitResponsePartition {
         partition_index: i32;
         error_code: ErrorCode;
     }
 
-    /// Asks for the state of transactional ids. Key 65.
+    /// Requests the state of transactional ids. Key 65.
     request DescribeTransactionsRequest(DescribeTransactions) => DescribeTransactionsResponse {
         transactional_ids: Vec<String>;
     }
@@ -223,7 +223,7 @@ messages! {
         partitions: Vec<i32>;
     }
 
-    /// Asks which transactional ids a broker coordinates. Key 66.
+    /// Queries which transactional ids a broker coordinates. Key 66.
     request ListTransactionsRequest(ListTransactions) => ListTransactionsResponse {
         /// Empty for every state.
         state_filters: Vec<String>;

@@ -3,7 +3,7 @@
 use crate::base::ErrorCode;
 
 messages! {
-    /// Asks which versions the server speaks. Key 18; the first request of a connection.
+    /// Queries which versions the server speaks. Key 18; the first request of a connection.
     request ApiVersionsRequest(ApiVersions) => ApiVersionsResponse {
         client_software_name: String = 3..;
         client_software_version: String = 3..;

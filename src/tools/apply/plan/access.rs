@@ -4,7 +4,7 @@ use super::{Action, Plan, Planner, Stage, Step, describe, differing, user_of};
 use crate::{
     admin::{
         changes::Change,
-        node_principals::{NodePrincipals, Objection},
+        node_principals::{LockoutRisk, NodePrincipals},
         rules::pattern_name,
     },
     apply::{
@@ -47,7 +47,7 @@ impl Step {
 
 impl Plan {
     /// Takes out the steps that concern the nodes' principals. What the files only lack is kept with
-    /// a note. What they ask for is an error: a password that stays must not look changed.
+    /// a note. What they request is an error: a password that stays must not look changed.
     pub(in crate::apply) fn spare(
         &mut self,
         nodes: &NodePrincipals,
@@ -66,23 +66,25 @@ impl Plan {
             let what = step.text.trim_start_matches(['+', '-', '~', ' ']);
             match objection {
                 None => self.steps.push(step),
-                Some(Objection::Spared(why)) if !is_declared => {
+                Some(LockoutRisk::Spared(why)) if !is_declared => {
                     self.notes.push(format!("not pruned: {what}: {why}"));
                 }
                 // It may be a client whose permissions were to end, so the files do not match.
-                Some(Objection::Suspected(why)) if !is_declared => {
+                Some(LockoutRisk::Suspected(why)) if !is_declared => {
                     self.unknown.push(format!("? {what} is not pruned: {why}. {BY_NAME}"));
                 }
                 // An error would stall every rolling restart after a password was rotated by hand.
                 Some(
-                    Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why),
+                    LockoutRisk::Spared(why)
+                    | LockoutRisk::Suspected(why)
+                    | LockoutRisk::Unknown(why),
                 ) if options.is_at_start => {
                     self.extras.push(format!("! {what} is not applied: {why}"));
                 }
-                Some(Objection::Spared(why)) => {
+                Some(LockoutRisk::Spared(why)) => {
                     self.errors.push(step.error(format!("{why}. {BY_HAND}")));
                 }
-                Some(Objection::Suspected(why) | Objection::Unknown(why)) => {
+                Some(LockoutRisk::Suspected(why) | LockoutRisk::Unknown(why)) => {
                     self.errors.push(step.error(format!("{why}. {BY_NAME}")));
                 }
             }

@@ -151,14 +151,14 @@ impl Store for Cloud {
 
     fn sizes<'a>(
         &'a self,
-        folder: &'a str,
+        prefix: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, BTreeMap<String, u64>> {
         Box::pin(async move {
-            let (path, mut sizes) = (self.path(folder)?, BTreeMap::new());
+            let (path, mut sizes) = (self.path(prefix)?, BTreeMap::new());
             let (mut all, stem) = (self.client.list(Some(&path)), format!("{path}/"));
             while let Some(object) = all.next().await {
-                let object = object.map_err(|e| failed(self.url(folder), &e))?;
+                let object = object.map_err(|e| failed(self.url(prefix), &e))?;
                 let name = object.location.as_ref().strip_prefix(&stem).filter(|name| wanted(name));
                 sizes.extend(name.map(|name| (name.to_owned(), object.size)));
             }

@@ -15,7 +15,7 @@ use super::{
     directory::Directory,
     environment::Environment,
     federation,
-    progress::{Patient, STALL_TIMEOUT},
+    progress::{STALL_TIMEOUT, StallTimeout},
     read_only::ReadOnly,
     responses::Corrected,
 };
@@ -76,7 +76,7 @@ fn client(
     let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
     let connector = || {
         let client = fetch::pooled_client(endpoint.as_deref(), &**fs)?;
-        let client = Patient { client, stall_timeout: STALL_TIMEOUT };
+        let client = StallTimeout { client, stall_timeout: STALL_TIMEOUT };
         let is_s3 = matches!(at.service, Service::S3(_));
         Ok::<_, String>(Connector(HttpClient::new(Corrected { client, is_s3 })))
     };

@@ -25,7 +25,7 @@ use crate::base::{blocking::Mutex, ports::Fs};
 
 /// Linux's `NAME_MAX`.
 const FILE_NAME_BYTES_MAX: usize = 255;
-/// Every bucket that a cluster has used has this folder.
+/// Every bucket that a cluster has used has this prefix.
 const OWNERS: &str = "vltava/owner";
 
 /// A directory's device, and its id there.
@@ -38,7 +38,7 @@ struct Root {
     target: PathBuf,
     /// The path of [`OWNERS`].
     owners: PathBuf,
-    /// The directory that was last seen with that folder.
+    /// The directory that was last seen with that prefix.
     used: Arc<Mutex<Option<Identity>>>,
     fs: Arc<dyn Fs>,
 }
@@ -128,15 +128,15 @@ impl Directory {
     }
 }
 
-fn files_below(fs: &dyn Fs, folder: &Path) -> io::Result<Vec<(String, u64)>> {
-    let entries = match fs.read_dir(folder) {
+fn files_below(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<(String, u64)>> {
+    let entries = match fs.read_dir(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
         entries => entries?,
     };
     let mut names = Vec::new();
     for entry in entries {
         if entry.is_dir {
-            let below = files_below(fs, &folder.join(&entry.name))?;
+            let below = files_below(fs, &dir.join(&entry.name))?;
             names.extend(
                 below.into_iter().map(|(name, len)| (format!("{}/{name}", entry.name), len)),
             );
@@ -192,14 +192,14 @@ impl Store for Directory {
 
     fn sizes<'a>(
         &'a self,
-        folder: &'a str,
+        prefix: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, BTreeMap<String, u64>> {
         Box::pin(async move {
-            let _turn = self.listing.lock().await;
-            let file = self.file_name(folder);
+            let _guard = self.listing.lock().await;
+            let file = self.file_name(prefix);
             let list = move |root: &Root| files_below(&*root.fs, &root.path.join(file));
-            let files = self.root.run(self.url(folder), list).await?;
+            let files = self.root.run(self.url(prefix), list).await?;
             Ok(files.into_iter().filter(|(name, _)| wanted(name)).collect())
         })
     }

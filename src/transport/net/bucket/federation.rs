@@ -67,7 +67,7 @@ fn lifetime(seconds: &Value) -> Duration {
 }
 
 fn describe(url: &str, failure: &Failure) -> String {
-    let Failure::Refused(_, body) = failure else { return format!("{url}: {failure}") };
+    let Failure::Rejected(_, body) = failure else { return format!("{url}: {failure}") };
     let body = parse(body);
     match field(&body, "error_description").or_else(|_| field(&body["error"], "message")) {
         Ok(message) => format!("{url}: {failure}: {message}"),

@@ -71,21 +71,21 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Begins an object that is written piece by piece.
     fn upload<'a>(&'a self, name: &'a str) -> Call<'a, Box<dyn Upload>>;
 
-    /// The objects below `folder` whose names `wanted` accepts, without the folder, with their
+    /// The objects below `prefix` whose names `wanted` accepts, without the prefix, with their
     /// sizes.
     fn sizes<'a>(
         &'a self,
-        folder: &'a str,
+        prefix: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, BTreeMap<String, u64>>;
 
     /// The names of [`Self::sizes`], in order.
     fn list<'a>(
         &'a self,
-        folder: &'a str,
+        prefix: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, Vec<String>> {
-        Box::pin(async move { Ok(self.sizes(folder, wanted).await?.into_keys().collect()) })
+        Box::pin(async move { Ok(self.sizes(prefix, wanted).await?.into_keys().collect()) })
     }
 
     /// Deletes objects. One that does not exist is no error.

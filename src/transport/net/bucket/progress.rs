@@ -32,12 +32,12 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The connection takes up to so many bytes long before the link has carried them, so a request
 /// gets more time for each chunk of them.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
-/// No range that we ask for is longer.
+/// No range that we request is longer.
 const RESPONSE_BYTES_MAX: usize = 3 << 30;
 
 /// See the file's header.
 #[derive(Debug)]
-pub(super) struct Patient {
+pub(super) struct StallTimeout {
     pub(super) client: reqwest::Client,
     pub(super) stall_timeout: Duration,
 }
@@ -62,7 +62,7 @@ fn counted(body: HttpRequestBody, taken: Arc<AtomicUsize>) -> Body {
     Body::wrap_stream(all.inspect_ok(move |chunk| _ = taken.fetch_add(chunk.len(), Relaxed)))
 }
 
-impl Patient {
+impl StallTimeout {
     fn stalled(&self) -> HttpError {
         HttpError::new(HttpErrorKind::Request, Stalled(self.stall_timeout))
     }
@@ -166,7 +166,10 @@ mod tests {
         let mut request = HttpRequest::new(PutPayload::from(vec![0; bytes]).into());
         (*request.method_mut(), *request.uri_mut()) = (Method::PUT, url.parse().unwrap());
         let began = Instant::now();
-        Patient { client, stall_timeout: STALL }.exchange(request).await.map(|_| began.elapsed())
+        StallTimeout { client, stall_timeout: STALL }
+            .exchange(request)
+            .await
+            .map(|_| began.elapsed())
     }
 
     #[tokio::test]

@@ -42,10 +42,10 @@ impl<S: Store> Store for ReadOnly<S> {
 
     fn sizes<'a>(
         &'a self,
-        folder: &'a str,
+        prefix: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, BTreeMap<String, u64>> {
-        self.0.sizes(folder, wanted)
+        self.0.sizes(prefix, wanted)
     }
 
     fn delete(&self, names: Vec<String>) -> Call<'_, ()> {

@@ -14,7 +14,7 @@ use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, 
 use reqwest::{Method, StatusCode, header::CONTENT_TYPE};
 use serde_json::Value;
 
-use super::progress::Patient;
+use super::progress::StallTimeout;
 
 /// Far beyond any real expiry, and far below what overflows an `Instant`.
 const EXPIRY_SECONDS_MAX: u64 = 1 << 48;
@@ -39,7 +39,7 @@ const TRANSIENT: [&str; 14] = [
 /// The HTTP client that the crate gets.
 #[derive(Debug)]
 pub(super) struct Corrected {
-    pub(super) client: Patient,
+    pub(super) client: StallTimeout,
     pub(super) is_s3: bool,
 }
 

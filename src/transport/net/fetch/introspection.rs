@@ -21,7 +21,7 @@ use tokio::{
 use super::{Failure, Request, authorization, client_keeping, exchange, parse};
 use crate::{
     base::ports::Fs,
-    config::oauth::{TokenTerms, strimzi::Introspection},
+    config::oauth::{TokenConfig, strimzi::Introspection},
     security::oauth::introspection::{form, is_verdict},
 };
 
@@ -32,7 +32,7 @@ const CLIENT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The introspection endpoint of one listener.
 pub struct Introspector {
-    terms: TokenTerms,
+    opts: TokenConfig,
     endpoint: Introspection,
     fs: Arc<dyn Fs>,
     in_flight: Arc<Semaphore>,
@@ -47,17 +47,17 @@ impl fmt::Debug for Introspector {
 }
 
 impl Introspector {
-    /// `None` if `terms` have tokens validated locally. Sends nothing.
+    /// `None` if `opts` have tokens validated locally. Sends nothing.
     ///
     /// # Errors
     /// The URL, the truststore or the credential cannot be used.
-    pub async fn open(terms: &TokenTerms, fs: &Arc<dyn Fs>) -> Result<Option<Self>, String> {
-        let Some(endpoint) = terms.introspection().cloned() else { return Ok(None) };
+    pub async fn open(opts: &TokenConfig, fs: &Arc<dyn Fs>) -> Result<Option<Self>, String> {
+        let Some(endpoint) = opts.introspection().cloned() else { return Ok(None) };
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-        let (terms, fs, client) = (terms.clone(), Arc::clone(fs), Mutex::default());
-        let this = Self { terms, endpoint, fs, in_flight, client, failures: 0.into() };
+        let (opts, fs, client) = (opts.clone(), Arc::clone(fs), Mutex::default());
+        let this = Self { opts, endpoint, fs, in_flight, client, failures: 0.into() };
         this.client().await.map_err(|why| format!("oauth.introspection.endpoint.uri: {why}"))?;
-        authorization(&this.terms, &this.fs).await?;
+        authorization(&this.opts, &this.fs).await?;
         Ok(Some(this))
     }
 
@@ -72,11 +72,11 @@ impl Introspector {
     /// # Errors
     /// Why there is none. The text has neither the token nor anything that the provider sent.
     pub async fn introspect(self: Arc<Self>, token: &str) -> Result<Vec<u8>, String> {
-        let verdict = Arc::clone(&self).post_in_turn(token).await;
+        let verdict = Arc::clone(&self).post_queued(token).await;
         verdict.inspect_err(|_| _ = self.failures.fetch_add(1, Ordering::Relaxed))
     }
 
-    async fn post_in_turn(self: Arc<Self>, token: &str) -> Result<Vec<u8>, String> {
+    async fn post_queued(self: Arc<Self>, token: &str) -> Result<Vec<u8>, String> {
         let (deadline, seconds) =
             (Instant::now() + self.endpoint.timeout, self.endpoint.timeout.as_secs());
         let permit = timeout_at(deadline, Arc::clone(&self.in_flight).acquire_owned()).await;
@@ -93,7 +93,7 @@ impl Introspector {
     }
 
     async fn post(&self, form: &str) -> Result<Vec<u8>, String> {
-        let authorization = authorization(&self.terms, &self.fs).await?;
+        let authorization = authorization(&self.opts, &self.fs).await?;
         let request = Request { authorization: authorization.as_deref(), form: Some(form) };
         let (client, url) = (self.client().await?, parse(&self.endpoint.url)?);
         let send = || exchange(&client, url.clone(), request, RESPONSE_BYTES_MAX);
@@ -107,7 +107,7 @@ impl Introspector {
         match response {
             Ok(body) if is_verdict(&body) => Ok(body),
             Ok(_) => Err("the response is not JSON with a boolean \"active\"".to_owned()),
-            Err(Failure::Refused(status, _)) if [401, 403].contains(&status.as_u16()) => {
+            Err(Failure::Rejected(status, _)) if [401, 403].contains(&status.as_u16()) => {
                 Err(format!(
                     "HTTP status {status}: check this node's oauth.client.id and its credential"
                 ))
@@ -123,7 +123,7 @@ impl Introspector {
         }
         let post = Request { authorization: None, form: Some("") };
         let url = parse(&self.endpoint.url)?;
-        let client = client_keeping(IN_FLIGHT_MAX, &url, &post, &self.terms.tls, &self.fs).await;
+        let client = client_keeping(IN_FLIGHT_MAX, &url, &post, &self.opts.tls, &self.fs).await;
         let client = client.map_err(|e| e.to_string())?;
         *held = Some((Instant::now(), client.clone()));
         Ok(client)

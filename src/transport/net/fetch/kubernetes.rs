@@ -82,7 +82,7 @@ impl Account {
     ///
     /// # Errors
     /// It runs in none.
-    pub fn of_pod() -> Result<Self, String> {
+    pub(crate) fn of_pod() -> Result<Self, String> {
         let variable = |name: &str| {
             let value = env::var(name).ok().filter(|value| !value.is_empty());
             value.ok_or_else(|| format!("{name} is not set: run this in the node's pod"))
@@ -133,7 +133,7 @@ impl Account {
 
     fn explain(&self, object: &Object, failure: &Failure) -> ReadError {
         let server = format!("the Kubernetes API server at {}", self.url);
-        let Failure::Refused(status, body) = failure else {
+        let Failure::Rejected(status, body) = failure else {
             return ReadError::Transient(format!(
                 "cannot read {object} from {server}: {failure}. Check that network policies, and \
                  NO_PROXY if there is a proxy, let this pod connect to it"
@@ -142,21 +142,21 @@ impl Account {
 
         let message = serde_json::from_slice::<Value>(body).ok();
         let message = message.as_ref().and_then(|status| status.get("message")?.as_str());
-        let said = message.map_or_else(|| status.to_string(), |text| text.replace('\n', " "));
+        let reason = message.map_or_else(|| status.to_string(), |text| text.replace('\n', " "));
         match *status {
             StatusCode::NOT_FOUND => ReadError::Permanent(format!(
                 "{object} does not exist: create it, or correct its name"
             )),
             StatusCode::FORBIDDEN => ReadError::Permanent(format!(
                 "{object} is forbidden: give the pod's service account a Role with the verb `get` \
-                 for it ({said})"
+                 for it ({reason})"
             )),
             StatusCode::UNAUTHORIZED => ReadError::Transient(format!(
                 "cannot read {object}: {server} rejects the token in {}. The kubelet renews it; if \
                  this persists, check that the service account exists",
                 self.directory.display()
             )),
-            _ => ReadError::Transient(format!("cannot read {object}: {server} responds: {said}")),
+            _ => ReadError::Transient(format!("cannot read {object}: {server} responds: {reason}")),
         }
     }
 }
@@ -257,12 +257,12 @@ mod tests {
             ("200 OK", &SECRET[..50], false, "something else than Secret a"),
             ("200 OK", "{}", false, "something else than Secret a"),
         ] {
-            let told = match server.exchange(status, body).await.0.unwrap_err() {
-                ReadError::Permanent(told) if is_permanent => told,
-                ReadError::Transient(told) if !is_permanent => told,
+            let error = match server.exchange(status, body).await.0.unwrap_err() {
+                ReadError::Permanent(error) if is_permanent => error,
+                ReadError::Transient(error) if !is_permanent => error,
                 other => panic!("{status}: {other:?}"),
             };
-            assert!(told.contains(text) && !told.contains("c2Vj"), "{told}");
+            assert!(error.contains(text) && !error.contains("c2Vj"), "{error}");
         }
     }
 
@@ -271,6 +271,8 @@ mod tests {
         let server = Server::start().await;
         server.write("ca.crt", "\n");
         let error = server.read().await.unwrap_err();
-        assert!(matches!(error, ReadError::Permanent(told) if told.contains("ca.crt: empty")));
+        assert!(
+            matches!(error, ReadError::Permanent(message) if message.contains("ca.crt: empty"))
+        );
     }
 }

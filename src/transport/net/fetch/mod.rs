@@ -15,7 +15,7 @@ use super::resolver;
 use crate::{
     base::ports::Fs,
     config::{
-        oauth::{TokenTerms, strimzi::JwksCredential},
+        oauth::{TokenConfig, strimzi::JwksCredential},
         tls::Tls,
     },
     security::{
@@ -40,7 +40,7 @@ const USER_AGENT: &str = concat!("vltava/", env!("CARGO_PKG_VERSION"));
 pub enum Failure {
     /// The other side says so; with what it says.
     #[error("HTTP status {0}")]
-    Refused(StatusCode, Vec<u8>),
+    Rejected(StatusCode, Vec<u8>),
     /// The response exceeds this many bytes.
     #[error("the response is longer than {0} bytes")]
     TooLong(usize),
@@ -100,18 +100,18 @@ pub async fn fetch_authorized(
     read.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
-/// The `Authorization` header for the JWKS or introspection endpoint of `terms`.
+/// The `Authorization` header for the JWKS or introspection endpoint of `opts`.
 ///
 /// # Errors
 /// The file with the token cannot be read.
-pub async fn authorization(terms: &TokenTerms, fs: &Arc<dyn Fs>) -> Result<Option<String>, String> {
+pub async fn authorization(opts: &TokenConfig, fs: &Arc<dyn Fs>) -> Result<Option<String>, String> {
     const TOKEN_BYTES_MAX: usize = 1024 * 1024;
-    Ok(Some(match terms.strimzi.as_ref().and_then(|s| s.jwks_credential.as_ref()) {
+    Ok(Some(match opts.strimzi.as_ref().and_then(|s| s.jwks_credential.as_ref()) {
         None => return Ok(None),
         Some(JwksCredential::Basic(id, secret)) => client_authorization(id, secret.expose()),
         Some(JwksCredential::Bearer(token)) => format!("Bearer {}", token.expose()),
         Some(JwksCredential::BearerFile(path)) => {
-            let token = fetch(&format!("file:{path}"), &terms.tls, fs, TOKEN_BYTES_MAX).await;
+            let token = fetch(&format!("file:{path}"), &opts.tls, fs, TOKEN_BYTES_MAX).await;
             let token =
                 token.map_err(|e| format!("oauth.server.bearer.token.location={path}: {e}"))?;
             format!("Bearer {}", String::from_utf8_lossy(&token).trim())
@@ -257,11 +257,11 @@ pub(super) async fn receive(
         body.extend_from_slice(&chunk);
     }
     let status = response.status();
-    if status.is_success() { Ok(body) } else { Err(Failure::Refused(status, body)) }
+    if status.is_success() { Ok(body) } else { Err(Failure::Rejected(status, body)) }
 }
 
-/// reqwest's timeouts include the look-up, and its own resolver drops a late answer. With ours, a
-/// retry continues that look-up or has its answer, even on a new client.
+/// reqwest's timeouts include the look-up, and its own resolver drops a late result. With ours, a
+/// retry continues that look-up or has its result, even on a new client.
 struct SharedResolver;
 
 impl Resolve for SharedResolver {
@@ -356,7 +356,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Answers one request, whose text this gives. The head's first line is `status`.
+    /// Handles one request, whose text this gives. The head's first line is `status`.
     pub(in crate::net) async fn serve(listener: &TcpListener, status: &str, body: &str) -> String {
         let (mut socket, _) = listener.accept().await.unwrap();
         let (mut request, mut piece) = (Vec::new(), [0; 1000]);
@@ -373,10 +373,10 @@ pub(super) mod tests {
             request.extend_from_slice(&piece[..n]);
         }
         let length = body.len();
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
         );
-        socket.write_all(answer.as_bytes()).await.unwrap();
+        socket.write_all(response.as_bytes()).await.unwrap();
         // Until the client has read it.
         let _ = socket.read(&mut piece).await;
         String::from_utf8(request).unwrap()
@@ -388,21 +388,21 @@ pub(super) mod tests {
         let fs: Arc<dyn Fs> = Arc::new(fs);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://localhost:{}/keys?a=1", listener.local_addr().unwrap().port());
-        let answers = [
+        let responses = [
             ("200 OK", "{}", Ok(b"{}".to_vec())),
             ("404 Not Found", "{}", Err("404 Not Found")),
             ("200 OK", "longer than ten", Err("longer than 10 bytes")),
         ];
-        for (head, body, wanted) in answers {
-            let (got, asked) =
+        for (head, body, wanted) in responses {
+            let (actual, requests) =
                 tokio::join!(fetch(&url, &tls, &fs, 10), serve(&listener, head, body));
-            let asked = asked.to_lowercase();
-            assert!(asked.starts_with("get /keys?a=1 http/1.1\r\n"), "{asked}");
-            assert!(asked.contains("\r\nhost: localhost:"), "{asked}");
-            assert!(asked.contains("\r\nuser-agent: vltava/"), "{asked}");
-            match (got, wanted) {
+            let requests = requests.to_lowercase();
+            assert!(requests.starts_with("get /keys?a=1 http/1.1\r\n"), "{requests}");
+            assert!(requests.contains("\r\nhost: localhost:"), "{requests}");
+            assert!(requests.contains("\r\nuser-agent: vltava/"), "{requests}");
+            match (actual, wanted) {
                 (Err(why), Err(wanted)) => assert!(why.contains(wanted), "{why}"),
-                (got, wanted) => assert_eq!(got, wanted.map_err(str::to_owned)),
+                (actual, wanted) => assert_eq!(actual, wanted.map_err(str::to_owned)),
             }
         }
     }
@@ -434,7 +434,7 @@ pub(super) mod tests {
         assert_eq!(body.unwrap(), b"{}");
         assert!(repeated.starts_with("POST /b") && repeated.contains("Basic eA=="), "{repeated}");
         let (result, _) = tokio::join!(post(), serve(&first, "302 Found\r\nLocation: /b", ""));
-        assert!(matches!(result, Err(Failure::Refused(StatusCode::FOUND, _))));
+        assert!(matches!(result, Err(Failure::Rejected(StatusCode::FOUND, _))));
     }
 
     #[test]

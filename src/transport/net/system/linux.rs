@@ -10,8 +10,8 @@ use rustix::net::{SendAncillaryBuffer, SendFlags, sockopt};
 use tokio::net::{TcpSocket, TcpStream};
 
 sockopt_impl!(
-    /// How many bytes must be there before who waits for a socket is told.
-    ToldFrom,
+    /// How many bytes must be there before a socket's waiter is notified.
+    ReceiveLowWater,
     SetOnly,
     libc::SOL_SOCKET,
     libc::SO_RCVLOWAT,
@@ -45,7 +45,7 @@ pub(crate) fn send_file(
 #[inline]
 pub(crate) fn set_low_watermark(socket: &TcpStream, bytes: usize) {
     // Where this cannot be set, waiting costs more and works all the same.
-    let _ = setsockopt(socket, ToldFrom, &bytes);
+    let _ = setsockopt(socket, ReceiveLowWater, &bytes);
 }
 
 pub(crate) fn congestion_control(socket: &TcpStream) -> Option<String> {

@@ -1,4 +1,4 @@
-//! The socket calls that only Linux has, and their fallbacks, on the terms of `os/system`.
+//! The socket calls that only Linux has, and their fallbacks, by the rules of `os/system`.
 
 #[cfg(all(target_os = "linux", not(vltava_portable)))]
 mod linux;

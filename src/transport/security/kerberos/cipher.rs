@@ -284,8 +284,8 @@ mod tests {
             ),
         ] {
             let key = Key::new(cipher, &bytes(base)).unwrap();
-            let got = [ENCRYPTION, INTEGRITY, CHECKSUM].map(|for_| key.derived(2, for_));
-            assert_eq!(got, keys.map(bytes), "{cipher:?}");
+            let actual = [ENCRYPTION, INTEGRITY, CHECKSUM].map(|for_| key.derived(2, for_));
+            assert_eq!(actual, keys.map(bytes), "{cipher:?}");
         }
     }
 

@@ -126,7 +126,7 @@ impl Kdc {
         TicketExchange::new(proof, "kafka", host, &conf)
     }
 
-    /// The ticket, and the realms that were asked.
+    /// The ticket, and the realms that were queried.
     fn fetch(&self, principal: &str, host: &str) -> Result<(Credential, String), String> {
         let (mut exchange, mut realms) = (self.exchange(principal, host), Vec::new());
         loop {
@@ -143,8 +143,8 @@ impl Kdc {
         let principal = "kafka/host@HOME".to_owned();
         let keytab = Keytab::parse(&self.keytab(&principal)).unwrap();
         let names = NameRules::parse(&["DEFAULT".to_owned()]).unwrap();
-        let terms = KerberosTerms { principal, keytab: String::new(), names };
-        let service = Service { terms: &terms, keytab: &keytab, replays: &ReplayCache::default() };
+        let opts = KerberosConfig { principal, keytab: String::new(), names };
+        let service = Service { opts: &opts, keytab: &keytab, replays: &ReplayCache::default() };
         let (ticket, _) = self.fetch("alice", "HOST.")?;
         let (mut client, mut message) = Initiator::new(&ticket, stamp("client"))?;
         let (mut server, mut round) = (Acceptor::default(), 0);
@@ -191,8 +191,8 @@ fn services_in_other_realms_are_found() {
         ("alice", "moved", "kafka/moved@FAR", "HOME HOME FAR"),
         ("alice@FAR", "host", "kafka/host@HOME", "FAR FAR FAR HOME"),
     ] {
-        let (ticket, asked) = Kdc::at(NOW_MS).fetch(principal, host).unwrap();
-        assert_eq!((&*ticket.service.to_string(), &*asked), (service, realms));
+        let (ticket, requests) = Kdc::at(NOW_MS).fetch(principal, host).unwrap();
+        assert_eq!((&*ticket.service.to_string(), &*requests), (service, realms));
     }
 }
 

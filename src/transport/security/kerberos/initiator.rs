@@ -14,7 +14,7 @@ const INTEGRITY: u32 = 32;
 
 /// One authentication with a service ticket.
 #[derive(Debug)]
-pub struct Initiator {
+pub(crate) struct Initiator {
     phase: Phase,
     /// The number of the client's wrap token.
     sequence: u32,
@@ -33,7 +33,10 @@ impl Initiator {
     ///
     /// # Errors
     /// The time cannot be encoded.
-    pub fn new(credential: &Credential, stamp: Stamp<'_>) -> Result<(Self, Vec<u8>), String> {
+    pub(crate) fn new(
+        credential: &Credential,
+        stamp: Stamp<'_>,
+    ) -> Result<(Self, Vec<u8>), String> {
         let (session_key, subkey) = (credential.key.clone(), credential.key.subkey(stamp.nonce));
         // The length of the channel bindings, none of them, and the flags (RFC 4121, section 4.1.1).
         let flags = (MUTUAL | REPLAY_OR_SEQUENCE | INTEGRITY).to_le_bytes();
@@ -50,7 +53,7 @@ impl Initiator {
     ///
     /// # Errors
     /// The server does not prove its identity, or requires a security layer.
-    pub fn receive(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub(crate) fn receive(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         const UNPROVEN: &str = "mutual authentication failed: the server's token is invalid";
         match std::mem::replace(&mut self.phase, Phase::Ended) {
             Phase::AwaitsReply { session_key, subkey, time } => {

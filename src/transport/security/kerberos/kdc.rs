@@ -47,7 +47,7 @@ pub struct Credential {
 impl Credential {
     /// When the ticket expires, in milliseconds since the Unix epoch.
     #[must_use]
-    pub fn expires_ms(&self) -> i64 {
+    pub(crate) fn expires_ms(&self) -> i64 {
         i64::try_from(self.expires).unwrap_or(i64::MAX).saturating_mul(1000)
     }
 }
@@ -133,7 +133,7 @@ impl TicketExchange {
         Self { step, service, fallback_realm, is_kdc_old: false, nonce: 0, requests: 0 }
     }
 
-    /// The principal that the next request asks for, in the realm of the KDC that is asked.
+    /// The principal that the next request names, in the realm of the KDC that it goes to.
     fn wanted(&self) -> Name {
         match &self.step {
             Step::Keys { client, .. } => Name::krbtgt(&client.realm, &client.realm),

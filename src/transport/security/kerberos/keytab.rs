@@ -182,10 +182,10 @@ pub(super) mod tests {
         assert!(versions("kafka/a@S").is_empty());
         assert_eq!(keys.realm("kafka/a"), Some("R"));
         assert_eq!(keys.check("kafka/a"), Ok(()));
-        let told = keys.check("kafka/b@R").unwrap_err();
-        assert!(told.contains("RC4") && told.contains("AES key is required"), "{told}");
-        let told = keys.check("kafka/c@R").unwrap_err();
-        assert!(told.ends_with("only for kafka/a@R, kafka/b@R"), "{told}");
+        let error = keys.check("kafka/b@R").unwrap_err();
+        assert!(error.contains("RC4") && error.contains("AES key is required"), "{error}");
+        let error = keys.check("kafka/c@R").unwrap_err();
+        assert!(error.ends_with("only for kafka/a@R, kafka/b@R"), "{error}");
         assert!(!format!("{keys:?}").contains("[1, 1"), "keys are not shown");
     }
 

@@ -85,7 +85,7 @@ impl Krb5Conf {
 
     /// A configuration with one realm, as Java's `java.security.krb5.realm` and `.kdc` define it.
     #[must_use]
-    pub fn of_realm(realm: &str, kdcs: &str) -> Self {
+    pub(crate) fn of_realm(realm: &str, kdcs: &str) -> Self {
         let relation = |path: &[&str], value: &str| {
             (path.iter().map(|&part| part.to_owned()).collect(), value.to_owned())
         };
@@ -112,7 +112,7 @@ impl Krb5Conf {
 
     /// The host and port of each KDC of `realm`, without HTTPS proxies.
     #[must_use]
-    pub fn kdcs(&self, realm: &str) -> Vec<(String, u16)> {
+    pub(crate) fn kdcs(&self, realm: &str) -> Vec<(String, u16)> {
         let values = self.values(&["realms", realm, "kdc"]).into_iter();
         let words = values.flat_map(|value| {
             value.split([' ', '\t', ',']).take_while(|word| !word.starts_with(['#', ';']))

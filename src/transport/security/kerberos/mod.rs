@@ -15,14 +15,14 @@ mod messages;
 mod replays;
 mod requests;
 
-pub use initiator::Initiator;
+pub(crate) use initiator::Initiator;
 pub use kdc::{Credential, Proof, TicketExchange};
 pub use keytab::Keytab;
 pub use krb5_conf::Krb5Conf;
 pub use replays::ReplayCache;
 pub use requests::Stamp;
 
-use crate::config::kerberos::KerberosTerms;
+use crate::config::kerberos::KerberosConfig;
 use cipher::{Cipher, Key};
 use messages::{ApReq, Authenticator, EncryptedData, Name, Ticket, Typed};
 
@@ -58,7 +58,7 @@ const NO_LAYER: u8 = 1;
 
 /// Why somebody is not let in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum AuthError {
     /// A message that is none of this mechanism.
     #[error("malformed Kerberos message from the client: {0}")]
     Malformed(&'static str),
@@ -121,7 +121,8 @@ pub enum Refused {
     /// The same bytes as before.
     #[error("the authentication request of {0} is a replay")]
     Repeated(String),
-    /// Somebody may repeat what this node saw before its start. Owners make it anew when they try again.
+    /// Somebody may repeat what this node saw before its start. Owners recreate it when they try
+    /// again.
     #[error("the authenticator of {0} was created before this node started: authenticate again")]
     Before(String),
     /// The exchange after the ticket went wrong.
@@ -132,10 +133,10 @@ pub enum Refused {
     User(String),
 }
 
-impl Refused {
-    /// Whether the client may try again at once (`KerberosError`): it is told nothing then.
+impl AuthError {
+    /// Whether the client may try again at once (`KerberosError`): it is sent nothing then.
     #[must_use]
-    pub const fn is_for_now(&self) -> bool {
+    pub(crate) const fn is_for_now(&self) -> bool {
         matches!(self, Self::NotYet(_) | Self::Repeated(_) | Self::Before(_))
     }
 }
@@ -144,7 +145,7 @@ impl Refused {
 #[derive(Debug, Clone, Copy)]
 pub struct Service<'a> {
     /// Who we are.
-    pub terms: &'a KerberosTerms,
+    pub opts: &'a KerberosConfig,
     /// Our keys.
     pub keytab: &'a Keytab,
     /// What was sent before.
@@ -169,7 +170,7 @@ enum Phase {
     #[default]
     New,
     /// We proved who we are; the client says that it is content.
-    Answered(Context),
+    Responded(Context),
     /// The client says which layer it takes.
     Offered(Context),
 }
@@ -199,20 +200,20 @@ impl Acceptor {
         service: &Service<'_>,
         now_ms: i64,
         nonce: &str,
-    ) -> Result<Step, Refused> {
+    ) -> Result<Step, AuthError> {
         match std::mem::take(&mut self.0) {
             Phase::New => {
                 let now = u64::try_from(now_ms / 1000).unwrap_or(0);
-                let (context, answer) = service.accept(message, now, nonce)?;
-                if let Some(answer) = answer {
-                    self.0 = Phase::Answered(context);
-                    return Ok(Step::Goes(answer));
+                let (context, response) = service.accept(message, now, nonce)?;
+                if let Some(response) = response {
+                    self.0 = Phase::Responded(context);
+                    return Ok(Step::Goes(response));
                 }
                 Ok(Step::Goes(self.offer(context)))
             }
-            Phase::Answered(context) if message.is_empty() => Ok(Step::Goes(self.offer(context))),
-            Phase::Answered(_) => {
-                Err(Refused::Layer("sent a token before receiving the server's response"))
+            Phase::Responded(context) if message.is_empty() => Ok(Step::Goes(self.offer(context))),
+            Phase::Responded(_) => {
+                Err(AuthError::Layer("sent a token before receiving the server's response"))
             }
             Phase::Offered(context) => {
                 let chosen = context.unwrap_token(message)?;
@@ -220,7 +221,7 @@ impl Acceptor {
                 // neither (`SaslServerCallbackHandler`).
                 match chosen.first() {
                     Some(&NO_LAYER) if chosen.len() >= 4 => Ok(Step::In(context.user)),
-                    _ => Err(Refused::Layer(
+                    _ => Err(AuthError::Layer(
                         "requested a SASL security layer (integrity or \
                          confidentiality): use SASL_SSL",
                     )),
@@ -237,14 +238,15 @@ impl Acceptor {
 }
 
 impl Service<'_> {
-    /// Checks the ticket and its owner: what is agreed on then, and what proves who we are, if it is asked for.
+    /// Checks the ticket and its owner: what is agreed on then, and what proves who we are, if it
+    /// is requested.
     fn accept(
         &self,
         token: &[u8],
         now: u64,
         nonce: &str,
-    ) -> Result<(Context, Option<Vec<u8>>), Refused> {
-        let request = ApReq::read(token).ok_or(Refused::Malformed("no ticket found"))?;
+    ) -> Result<(Context, Option<Vec<u8>>), AuthError> {
+        let request = ApReq::read(token).ok_or(AuthError::Malformed("no ticket found"))?;
         let ticket = self.decrypt(&request.service, &request.ticket)?;
         // It goes to the log.
         let client = ticket.client.to_string().escape_debug().to_string();
@@ -253,13 +255,13 @@ impl Service<'_> {
         let sent = request.authenticator.text;
         let authenticator = self.authenticate(sent, &session_key, &ticket, client, now)?;
         let flags = gss_flags(authenticator.checksum.as_ref());
-        let flags = flags.ok_or(Refused::Malformed("invalid checksum"))?;
+        let flags = flags.ok_or(AuthError::Malformed("invalid checksum"))?;
         let home = self.home(&request.service);
-        let user = self.terms.names.user(&ticket.client.parts, &ticket.client.realm, home);
+        let user = self.opts.names.user(&ticket.client.parts, &ticket.client.realm, home);
         let subkey = authenticator.subkey.as_ref().map(key_of).transpose()?;
         let (sequence, is_ordered) = (authenticator.sequence, flags & REPLAY_OR_SEQUENCE != 0);
         let mut context = Context {
-            user: user.map_err(Refused::User)?,
+            user: user.map_err(AuthError::User)?,
             key: subkey.unwrap_or_else(|| session_key.clone()),
             has_acceptor_subkey: false,
             is_acceptor: true,
@@ -273,7 +275,7 @@ impl Service<'_> {
         let own_key = (own.cipher.code(), own.bytes());
         let part = messages::enc_ap_rep_part(authenticator.made, own_key, sequence);
         let part = part.and_then(|part| session_key.encrypt(USAGE_AP_REP, &part, nonce));
-        let part = part.ok_or(Refused::Malformed("invalid timestamp"))?;
+        let part = part.ok_or(AuthError::Malformed("invalid timestamp"))?;
         (context.key, context.has_acceptor_subkey) = (own, true);
         Ok((context, Some(messages::ap_rep(session_key.cipher.code(), &part))))
     }
@@ -286,43 +288,43 @@ impl Service<'_> {
         ticket: &Ticket,
         client: String,
         now: u64,
-    ) -> Result<Authenticator, Refused> {
+    ) -> Result<Authenticator, AuthError> {
         let Some(plain) = session_key.decrypt(USAGE_AUTHENTICATOR, encrypted) else {
-            return Err(Refused::NotOwner(client));
+            return Err(AuthError::NotOwner(client));
         };
         let found =
-            Authenticator::read(&plain).ok_or(Refused::Malformed("invalid authenticator"))?;
+            Authenticator::read(&plain).ok_or(AuthError::Malformed("invalid authenticator"))?;
         if found.client != ticket.client {
-            return Err(Refused::NotOwner(client));
+            return Err(AuthError::NotOwner(client));
         }
         let differs = found.made.0.abs_diff(now);
         if differs > SKEW {
-            return Err(Refused::Skew(client, differs));
+            return Err(AuthError::Skew(client, differs));
         }
         if !self.replays.covers(found.made_ms()) {
-            return Err(Refused::Before(client));
+            return Err(AuthError::Before(client));
         }
         if !self.replays.is_new(encrypted, now, 2 * SKEW) {
-            return Err(Refused::Repeated(client));
+            return Err(AuthError::Repeated(client));
         }
         Ok(found)
     }
 
     /// Our own realm.
     fn home<'a>(&'a self, service: &'a Name) -> &'a str {
-        let named = self.terms.principal.rsplit_once('@').map(|(_, realm)| realm);
-        named.or_else(|| self.keytab.realm(&self.terms.principal)).unwrap_or(&service.realm)
+        let named = self.opts.principal.rsplit_once('@').map(|(_, realm)| realm);
+        named.or_else(|| self.keytab.realm(&self.opts.principal)).unwrap_or(&service.realm)
     }
 
     /// Decrypts a ticket by one of our keys.
-    fn decrypt(&self, service: &Name, encrypted: &EncryptedData<'_>) -> Result<Ticket, Refused> {
-        let principal = &self.terms.principal;
+    fn decrypt(&self, service: &Name, encrypted: &EncryptedData<'_>) -> Result<Ticket, AuthError> {
+        let principal = &self.opts.principal;
         let keys = self.keytab.keys(principal, encrypted.cipher);
-        // As Java does, a key counts whose version is another: exports often number them anew.
+        // As Java does, a key counts whose version is another: exports often renumber them.
         if let Some(plain) =
             keys.iter().find_map(|(_, key)| key.decrypt(USAGE_TICKET, encrypted.text))
         {
-            return Ticket::read(&plain).ok_or(Refused::Malformed("invalid ticket"));
+            return Ticket::read(&plain).ok_or(AuthError::Malformed("invalid ticket"));
         }
         let (named, principal) = (service.to_string(), principal.clone());
         let is_ours = named == principal || service.parts.join("/") == principal;
@@ -330,34 +332,34 @@ impl Service<'_> {
         Err(match (held, encrypted.version) {
             // Anybody may write any name there.
             _ if !is_ours => {
-                Refused::ForAnother { service: named.chars().take(200).collect(), principal }
+                AuthError::ForAnother { service: named.chars().take(200).collect(), principal }
             }
-            (None, _) => Refused::Cipher { cipher: cipher::name(encrypted.cipher), principal },
+            (None, _) => AuthError::Cipher { cipher: cipher::name(encrypted.cipher), principal },
             (Some(held), Some(version)) if keys.iter().all(|(own, _)| *own != version) => {
-                Refused::Version { version, held, principal }
+                AuthError::Version { version, held, principal }
             }
-            _ => Refused::Key(principal),
+            _ => AuthError::Key(principal),
         })
     }
 
-    fn check(&self, ticket: &Ticket, client: &str, now: u64) -> Result<(), Refused> {
+    fn check(&self, ticket: &Ticket, client: &str, now: u64) -> Result<(), AuthError> {
         let client = || client.to_owned();
         if ticket.has(INVALID) || ticket.starts > now.saturating_add(SKEW) {
-            return Err(Refused::NotYet(client()));
+            return Err(AuthError::NotYet(client()));
         }
         if ticket.ends.saturating_add(SKEW) < now {
-            return Err(Refused::Ended(client(), now - ticket.ends));
+            return Err(AuthError::Ended(client(), now - ticket.ends));
         }
         if ticket.was_transited && !ticket.has(TRANSITED_POLICY_CHECKED) {
-            return Err(Refused::Bound(client(), "transited realms that the KDC did not check"));
+            return Err(AuthError::Bound(client(), "transited realms that the KDC did not check"));
         }
         Ok(())
     }
 }
 
-fn key_of((cipher, bytes): &Typed) -> Result<Key, Refused> {
+fn key_of((cipher, bytes): &Typed) -> Result<Key, AuthError> {
     let key = Cipher::from_code(*cipher).and_then(|cipher| Key::new(cipher, bytes));
-    key.ok_or_else(|| Refused::Session(cipher::name(*cipher)))
+    key.ok_or_else(|| AuthError::Session(cipher::name(*cipher)))
 }
 
 /// The flags in a client's checksum. What it binds the login to is not heeded: a server that names no channel
@@ -396,16 +398,16 @@ impl Context {
     }
 
     /// The text of the other side's token.
-    fn unwrap_token(&self, token: &[u8]) -> Result<Vec<u8>, Refused> {
-        let cut = Refused::Malformed("the token is too short");
+    fn unwrap_token(&self, token: &[u8]) -> Result<Vec<u8>, AuthError> {
+        let cut = AuthError::Malformed("the token is too short");
         let (head, rest) = token.split_at_checked(HEADER_LEN).ok_or_else(|| cut.clone())?;
         let [a, b, flags, _, c, d, e, f, sequence @ ..] = head else { return Err(cut) };
         let (direction, usage) = Self::direction(!self.is_acceptor);
         if [*a, *b] != WRAP || flags & SENT_BY_ACCEPTOR != direction {
-            return Err(Refused::Malformed("invalid wrap token"));
+            return Err(AuthError::Malformed("invalid wrap token"));
         }
         if flags & SEALED != 0 {
-            return Err(Refused::Layer("encrypted its security layer selection"));
+            return Err(AuthError::Layer("encrypted its security layer selection"));
         }
         let [checksum_len, rotated] =
             [[*c, *d], [*e, *f]].map(|n| usize::from(u16::from_be_bytes(n)));
@@ -418,11 +420,11 @@ impl Context {
         if (flags & ACCEPTOR_SUBKEY != 0) != self.has_acceptor_subkey
             || !self.key.verify(usage, &[text, &signed], checksum)
         {
-            return Err(Refused::NotOwner(self.user.clone()));
+            return Err(AuthError::NotOwner(self.user.clone()));
         }
         let expected = u64::from(self.sequence).to_be_bytes();
         if self.is_ordered && *sequence != expected {
-            return Err(Refused::Layer("sent a token with an unexpected sequence number"));
+            return Err(AuthError::Layer("sent a token with an unexpected sequence number"));
         }
         Ok(text.to_vec())
     }

@@ -105,7 +105,7 @@ pub(super) fn body(
     fields.extend([
         (2, put_text(&service.realm)),
         (3, put_name(service, true)),
-        // The epoch asks for the longest lifetime that the KDC allows.
+        // The epoch requests the longest lifetime that the KDC allows.
         (5, put_time(0)?),
         (7, put_number(nonce)),
         (8, put(Tag::Sequence, &ciphers)),
@@ -242,7 +242,7 @@ fn sequences(bytes: &[u8]) -> Option<Vec<Fields<'_>>> {
 
 /// `EncAPRepPart`.
 pub(super) struct ApRep {
-    /// The time of the authenticator that it answers.
+    /// The time of the authenticator that it responds to.
     pub(super) time: (u64, u32),
     pub(super) subkey: Option<Typed>,
     pub(super) sequence: u32,

@@ -147,7 +147,7 @@ impl Client {
 }
 
 struct Server {
-    terms: KerberosTerms,
+    opts: KerberosConfig,
     keytab: Keytab,
     replays: ReplayCache,
 }
@@ -159,23 +159,23 @@ impl Server {
             keys.iter().map(|(cipher, key)| (PRINCIPAL, 1, *cipher, key.bytes())).collect();
         let names = NameRules::parse(&["DEFAULT".to_owned()]).unwrap();
         Self {
-            terms: KerberosTerms { principal: PRINCIPAL.to_owned(), keytab: String::new(), names },
+            opts: KerberosConfig { principal: PRINCIPAL.to_owned(), keytab: String::new(), names },
             keytab: Keytab::parse(&keytab::tests::keytab(&entries)).unwrap(),
             replays: ReplayCache::default(),
         }
     }
 
-    fn hears(&self, acceptor: &mut Acceptor, message: &[u8]) -> Result<Step, Refused> {
-        let service = Service { terms: &self.terms, keytab: &self.keytab, replays: &self.replays };
+    fn hears(&self, acceptor: &mut Acceptor, message: &[u8]) -> Result<Step, AuthError> {
+        let service = Service { opts: &self.opts, keytab: &self.keytab, replays: &self.replays };
         acceptor.receive(message, &service, i64::try_from(NOW * 1000).unwrap(), "nonce")
     }
 
-    fn first(&self, client: &Client) -> Result<Step, Refused> {
+    fn first(&self, client: &Client) -> Result<Step, AuthError> {
         self.hears(&mut Acceptor::default(), &client.shows())
     }
 }
 
-fn goes(step: Result<Step, Refused>) -> Vec<u8> {
+fn goes(step: Result<Step, AuthError>) -> Vec<u8> {
     match step {
         Ok(Step::Goes(message)) => message,
         other => panic!("{other:?}"),
@@ -206,8 +206,8 @@ fn who_owns_a_ticket_is_let_in() {
 fn the_server_proves_itself_where_it_is_asked_to() {
     let (server, client) = (Server::new(), client());
     let mut acceptor = Acceptor::default();
-    let answer = goes(server.hears(&mut acceptor, &client.shows()));
-    assert_eq!(answer[..2], [0x60, 0x81]);
+    let response = goes(server.hears(&mut acceptor, &client.shows()));
+    assert_eq!(response[..2], [0x60, 0x81]);
     assert!(goes(server.hears(&mut acceptor, &[])).starts_with(&[
         5,
         4,
@@ -232,8 +232,8 @@ fn the_last_token_has_to_be_the_owners() {
     ] {
         let (server, mut acceptor) = (Server::new(), Acceptor::default());
         goes(server.hears(&mut acceptor, &Client { gss_flags: 0x3c, ..client() }.shows()));
-        let told = server.hears(&mut acceptor, &token).unwrap_err().to_string();
-        assert!(told.contains(why), "{why}: {told}");
+        let error = server.hears(&mut acceptor, &token).unwrap_err().to_string();
+        assert!(error.contains(why), "{why}: {error}");
     }
 }
 
@@ -262,8 +262,8 @@ fn a_ticket_that_does_not_do_is_refused_with_the_reason() {
         (Client { transited: b"X", ..good.clone() }, "transited realms"),
         (Client { gss_flags: DCE_STYLE, ..good.clone() }, "invalid checksum"),
     ] {
-        let told = Server::new().first(&client).unwrap_err().to_string();
-        assert!(told.contains(why), "{why}: {told}");
+        let error = Server::new().first(&client).unwrap_err().to_string();
+        assert!(error.contains(why), "{why}: {error}");
     }
     // Clocks differ, and a KDC may have looked at the way.
     let passage = 1 << (31 - TRANSITED_POLICY_CHECKED);
@@ -285,7 +285,7 @@ fn nobody_gets_in_by_what_another_one_sent() {
     let (server, client) = (Server::new(), client());
     assert!(server.first(&client).is_ok());
     let again = server.first(&client).unwrap_err();
-    assert_eq!(again, Refused::Repeated("alice@HOME".to_owned()));
+    assert_eq!(again, AuthError::Repeated("alice@HOME".to_owned()));
     assert!(again.is_for_now());
     assert!(server.first(&Client { clock: NOW + 1, ..client }).is_ok());
 }
@@ -295,13 +295,13 @@ fn what_was_sent_before_the_start_does_not_count() {
     let (server, client) = (Server::new(), client());
     server.replays.begin(NOW * 1000);
     let early = server.first(&Client { clock: NOW - 1, ..client.clone() }).unwrap_err();
-    assert_eq!(early, Refused::Before("alice@HOME".to_owned()));
+    assert_eq!(early, AuthError::Before("alice@HOME".to_owned()));
     assert!(early.is_for_now());
     assert!(server.first(&client).is_ok());
 }
 
 proptest! {
-    /// Whatever comes, there is an answer or a reason, also behind the ciphers.
+    /// Whatever comes, there is a response or a reason, also behind the ciphers.
     #[test]
     fn damaged_messages_do_no_harm(
         at in 0..700_usize, byte: u8, cut in 0..700_usize, any: Vec<u8>,

@@ -8,17 +8,17 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Bearer, Refused, text};
+use super::{AuthError, Bearer, text};
 use crate::config::oauth::{
-    TokenTerms,
-    strimzi::{StrimziTerms, UsernameClaim},
+    TokenConfig,
+    strimzi::{StrimziConfig, UsernameClaim},
 };
 
 /// Strimzi ignores `nbf` and has no option for clock skew. RFC 7519 requires the check, so it is made
 /// with Kafka's default skew.
 const STRIMZI_NBF_SKEW_MS: i64 = 30_000;
 
-const NO_SUBJECT: Refused = Refused::Claims("has no claim with a user name");
+const NO_SUBJECT: AuthError = AuthError::Claims("has no claim with a user name");
 
 /// A time in milliseconds since the Unix epoch; claims have seconds, perhaps with a fraction.
 pub(super) fn time(claims: &Value, name: &str) -> Option<i64> {
@@ -41,100 +41,104 @@ fn trim(text: &str) -> &str {
 }
 
 /// A registered claim of the wrong type must not count as absent (RFC 7519, section 4.1).
-fn check_types(claims: &Value) -> Result<(), Refused> {
+fn check_types(claims: &Value) -> Result<(), AuthError> {
     let given = |name: &str| claims.get(name).filter(|value| !value.is_null());
     if ["nbf", "iat"].iter().any(|name| given(name).is_some() && time(claims, name).is_none()) {
-        return Err(Refused::Token("nbf or iat is not a time in seconds"));
+        return Err(AuthError::Token("nbf or iat is not a time in seconds"));
     }
     let others = ["iss", "sub", "jti"].into_iter().filter_map(given);
     if !elements(claims, "aud").iter().chain(others).all(Value::is_string) {
-        return Err(Refused::Token("aud, iss, sub or jti is not a string"));
+        return Err(AuthError::Token("aud, iss, sub or jti is not a string"));
     }
     Ok(())
 }
 
 /// The user and the expiry, if the claims are valid now.
-pub(super) fn validate(claims: &Value, terms: &TokenTerms, now_ms: i64) -> Result<Bearer, Refused> {
+pub(super) fn validate(
+    claims: &Value,
+    opts: &TokenConfig,
+    now_ms: i64,
+) -> Result<Bearer, AuthError> {
     check_types(claims)?;
-    let expires = check_times(claims, terms, now_ms)?;
-    check_audience(claims, terms)?;
-    if terms.issuer.as_deref().is_some_and(|issuer| text(claims, "iss") != Some(issuer)) {
-        return Err(Refused::Claims("is from another issuer (iss)"));
+    let expires = check_times(claims, opts, now_ms)?;
+    check_audience(claims, opts)?;
+    if opts.issuer.as_deref().is_some_and(|issuer| text(claims, "iss") != Some(issuer)) {
+        return Err(AuthError::Claims("is from another issuer (iss)"));
     }
-    if let Some(strimzi) = &terms.strimzi {
+    if let Some(strimzi) = &opts.strimzi {
         check_token_type(claims, strimzi)?;
         return Ok((username(claims, &strimzi.usernames)?, expires));
     }
-    let subject = text(claims, &terms.subject).map(trim).filter(|name| !name.is_empty());
+    let subject = text(claims, &opts.subject).map(trim).filter(|name| !name.is_empty());
     let subject = subject.ok_or(NO_SUBJECT)?;
-    check_scopes(claims, terms)?;
+    check_scopes(claims, opts)?;
     Ok((subject.to_owned(), expires))
 }
 
 /// Returns the expiry.
-fn check_times(claims: &Value, terms: &TokenTerms, now_ms: i64) -> Result<i64, Refused> {
-    let is_signed = terms.keys.is_some();
+fn check_times(claims: &Value, opts: &TokenConfig, now_ms: i64) -> Result<i64, AuthError> {
+    let is_signed = opts.keys.is_some();
     // The validators of signed tokens drop fractions of a second.
     let time = |name| time(claims, name).map(|ms| if is_signed { ms - ms % 1000 } else { ms });
-    let skew = i64::try_from(terms.skew.as_millis()).unwrap_or(i64::MAX);
-    let expires = time("exp").ok_or(Refused::Claims("has no expiry (exp)"))?;
+    let skew = i64::try_from(opts.skew.as_millis()).unwrap_or(i64::MAX);
+    let expires = time("exp").ok_or(AuthError::Claims("has no expiry (exp)"))?;
     if now_ms.saturating_sub(skew) >= expires {
-        return Err(Refused::Claims("has expired"));
+        return Err(AuthError::Claims("has expired"));
     }
-    let nbf_skew = if terms.strimzi.is_some() { STRIMZI_NBF_SKEW_MS } else { skew };
+    let nbf_skew = if opts.strimzi.is_some() { STRIMZI_NBF_SKEW_MS } else { skew };
     if time("nbf").is_some_and(|at| at > now_ms.saturating_add(nbf_skew) || at > expires) {
-        return Err(Refused::Claims("is not valid yet (nbf)"));
+        return Err(AuthError::Claims("is not valid yet (nbf)"));
     }
-    if terms.strimzi.is_some() {
+    if opts.strimzi.is_some() {
         return Ok(expires);
     }
     match time("iat") {
-        None if is_signed => Err(Refused::Claims("has no issue time (iat)")),
-        Some(at) if at > expires => Err(Refused::Claims("expires before its issue time (iat)")),
+        None if is_signed => Err(AuthError::Claims("has no issue time (iat)")),
+        Some(at) if at > expires => Err(AuthError::Claims("expires before its issue time (iat)")),
         // Only the unsecured validator compares it with the clock.
         Some(at) if !is_signed && at > now_ms.saturating_add(skew) => {
-            Err(Refused::Claims("was issued in the future (iat)"))
+            Err(AuthError::Claims("was issued in the future (iat)"))
         }
         _ => Ok(expires),
     }
 }
 
-fn check_audience(claims: &Value, terms: &TokenTerms) -> Result<(), Refused> {
-    let is_expected = |name: &str| terms.audience.iter().any(|expected| expected == name);
+fn check_audience(claims: &Value, opts: &TokenConfig) -> Result<(), AuthError> {
+    let is_expected = |name: &str| opts.audience.iter().any(|expected| expected == name);
     let matches = match text(claims, "aud") {
         // Strimzi reads a string as a list.
-        Some(names) if terms.strimzi.is_some() => names.split(' ').any(is_expected),
+        Some(names) if opts.strimzi.is_some() => names.split(' ').any(is_expected),
         _ => elements(claims, "aud").iter().filter_map(Value::as_str).any(is_expected),
     };
-    match matches || terms.audience.is_empty() {
+    match matches || opts.audience.is_empty() {
         true => Ok(()),
-        false => Err(Refused::Claims("is for another audience (aud)")),
+        false => Err(AuthError::Claims("is for another audience (aud)")),
     }
 }
 
-fn check_scopes(claims: &Value, terms: &TokenTerms) -> Result<(), Refused> {
-    let scopes = elements(claims, &terms.scopes);
+fn check_scopes(claims: &Value, opts: &TokenConfig) -> Result<(), AuthError> {
+    let scopes = elements(claims, &opts.scopes);
     // Kafka ignores a claim that is neither a string nor an array (`ClaimValidationUtils`).
-    let is_list = claims.get(&terms.scopes).is_some_and(|v| v.is_string() || v.is_array());
-    if terms.keys.is_some() && is_list {
+    let is_list = claims.get(&opts.scopes).is_some_and(|v| v.is_string() || v.is_array());
+    if opts.keys.is_some() && is_list {
         let names = scopes.iter().filter_map(Value::as_str).map(trim);
         let distinct: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
         if distinct.len() < scopes.len() {
-            return Err(Refused::Token("a scope is empty, repeated or not a string"));
+            return Err(AuthError::Token("a scope is empty, repeated or not a string"));
         }
     }
-    match terms.required.iter().all(|required| scopes.iter().any(|scope| scope == required)) {
+    match opts.required.iter().all(|required| scopes.iter().any(|scope| scope == required)) {
         true => Ok(()),
-        false => Err(Refused::Scope),
+        false => Err(AuthError::Scope),
     }
 }
 
 /// Keeps ID tokens and refresh tokens out, which Keycloak signs with the same keys.
-fn check_token_type(claims: &Value, terms: &StrimziTerms) -> Result<(), Refused> {
+fn check_token_type(claims: &Value, opts: &StrimziConfig) -> Result<(), AuthError> {
     let token_type = claims.get("typ").or_else(|| claims.get("token_type"));
-    match !terms.checks_token_type || token_type.is_some_and(|name| name == "Bearer") {
+    match !opts.checks_token_type || token_type.is_some_and(|name| name == "Bearer") {
         true => Ok(()),
-        false => Err(Refused::Claims(
+        false => Err(AuthError::Claims(
             "has no claim typ or token_type with the value Bearer; if the provider sets neither, \
              use oauth.check.access.token.type=false",
         )),
@@ -142,7 +146,7 @@ fn check_token_type(claims: &Value, terms: &StrimziTerms) -> Result<(), Refused>
 }
 
 /// The first of `candidates` that has a value (Strimzi's `PrincipalExtractor`).
-fn username(claims: &Value, candidates: &[UsernameClaim]) -> Result<String, Refused> {
+fn username(claims: &Value, candidates: &[UsernameClaim]) -> Result<String, AuthError> {
     for claim in candidates {
         let name = match claim.path.iter().try_fold(claims, |object, name| object.get(name)) {
             None | Some(Value::Array(_) | Value::Object(_)) => continue,

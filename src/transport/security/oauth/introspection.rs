@@ -3,15 +3,15 @@
 
 use serde_json::Value;
 
-use super::{Bearer, Refused, claims, text};
-use crate::config::oauth::{TokenTerms, strimzi::Introspection};
+use super::{AuthError, Bearer, claims, text};
+use crate::config::oauth::{TokenConfig, strimzi::Introspection};
 
 const OTHER_PURPOSES: [&str; 5] = ["refresh", "refresh_token", "offline", "id", "id_token"];
 
 /// The request's body.
-pub(crate) fn form(terms: &Introspection, token: &str) -> String {
+pub(crate) fn form(opts: &Introspection, token: &str) -> String {
     let mut form = form_urlencoded::Serializer::new(String::new());
-    form.append_pair(&terms.token_parameter, token).finish()
+    form.append_pair(&opts.token_parameter, token).finish()
 }
 
 /// Whether `response` is a verdict on the token at all, and not, say, a proxy's error page.
@@ -22,24 +22,26 @@ pub(crate) fn is_verdict(response: &[u8]) -> bool {
 /// The user and the expiry, if the provider's `response` says that the token is valid here.
 pub(crate) fn validate(
     response: &[u8],
-    terms: &TokenTerms,
+    opts: &TokenConfig,
     now_ms: i64,
-) -> Result<Bearer, Refused> {
+) -> Result<Bearer, AuthError> {
     let claims = claims::parse_json(response).unwrap_or_default();
     if claims["active"] != true {
-        return Err(Refused::Claims("is not active"));
+        return Err(AuthError::Claims("is not active"));
     }
-    let expected = terms.introspection().and_then(|terms| terms.token_type.as_deref());
+    let expected = opts.introspection().and_then(|opts| opts.token_type.as_deref());
     // RFC 6749, 5.1: the value is case-insensitive.
     if expected.is_some_and(|expected| !has(&claims, "token_type", expected)) {
-        return Err(Refused::Claims("has another token_type than oauth.valid.token.type"));
+        return Err(AuthError::Claims("has another token_type than oauth.valid.token.type"));
     }
 
-    let checks_type = terms.strimzi.as_ref().is_some_and(|terms| terms.checks_token_type);
+    let checks_type = opts.strimzi.as_ref().is_some_and(|opts| opts.checks_token_type);
     if (checks_type || expected.is_some()) && has_other_purpose(&claims, expected) {
-        return Err(Refused::Claims("is a refresh token or an ID token, by its token_use or typ"));
+        return Err(AuthError::Claims(
+            "is a refresh token or an ID token, by its token_use or typ",
+        ));
     }
-    claims::validate(&claims, terms, now_ms)
+    claims::validate(&claims, opts, now_ms)
 }
 
 fn has(claims: &Value, name: &str, wanted: &str) -> bool {

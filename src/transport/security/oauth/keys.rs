@@ -27,8 +27,8 @@ use ring::{
 };
 use serde_json::Value;
 
-use super::{Refused, text};
-use crate::config::oauth::strimzi::StrimziTerms;
+use super::{AuthError, text};
+use crate::config::oauth::strimzi::StrimziConfig;
 
 /// At most this many characters of a key id are logged.
 const KEY_ID_MAX: usize = 1000;
@@ -178,7 +178,7 @@ impl Key {
         signed: &[u8],
         signature: &[u8],
         short_rsa: ShortRsa,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), AuthError> {
         let by = |algorithm: &'static dyn signature::VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(algorithm, key).verify(signed, signature).is_ok()
         };
@@ -187,11 +187,15 @@ impl Key {
                 let unused_bits = n.first().map_or(0, |byte| byte.leading_zeros() as usize);
                 if n.len() * 8 - unused_bits < 2048 {
                     if short_rsa == ShortRsa::Rejected {
-                        return Err(Refused::Claims("is signed by an RSA key of under 2048 bits"));
+                        return Err(AuthError::Claims(
+                            "is signed by an RSA key of under 2048 bits",
+                        ));
                     }
                     return match verify_short_rsa(n, e, algorithm, signed, signature) {
                         Ok(true) => Ok(()),
-                        _ => Err(Refused::Claims("does not match its RSA key of under 2048 bits")),
+                        _ => {
+                            Err(AuthError::Claims("does not match its RSA key of under 2048 bits"))
+                        }
                     };
                 }
                 let algorithm = match algorithm {
@@ -201,7 +205,7 @@ impl Key {
                     "PS256" => &signature::RSA_PSS_2048_8192_SHA256,
                     "PS384" => &signature::RSA_PSS_2048_8192_SHA384,
                     "PS512" => &signature::RSA_PSS_2048_8192_SHA512,
-                    _ => return Err(Refused::Signature),
+                    _ => return Err(AuthError::Signature),
                 };
                 RsaPublicKeyComponents { n, e }.verify(algorithm, signed, signature).is_ok()
             }
@@ -213,7 +217,7 @@ impl Key {
             (PublicKey::Ed25519(key), "EdDSA") => by(&signature::ED25519, key),
             _ => false,
         };
-        if is_valid { Ok(()) } else { Err(Refused::Signature) }
+        if is_valid { Ok(()) } else { Err(AuthError::Signature) }
     }
 }
 
@@ -259,8 +263,10 @@ fn verify_es512(x: &[u8], y: &[u8], signed: &[u8], signature: &[u8]) -> Result<b
     EcdsaSig::from_private_components(r, s)?.verify(digest(&SHA512, signed).as_ref(), &key)
 }
 
-fn unknown_key(header: &Value) -> Refused {
-    Refused::UnknownKey(text(header, "kid").unwrap_or_default().chars().take(KEY_ID_MAX).collect())
+fn unknown_key(header: &Value) -> AuthError {
+    AuthError::UnknownKey(
+        text(header, "kid").unwrap_or_default().chars().take(KEY_ID_MAX).collect(),
+    )
 }
 
 impl KeySet {
@@ -297,13 +303,13 @@ impl KeySet {
 
     /// The key that Kafka chooses (jose4j's `VerificationJwkSelector`). Trying the other candidates
     /// too would accept tokens that Kafka rejects.
-    pub(super) fn select(&self, header: &Value) -> Result<&Key, Refused> {
+    pub(super) fn select(&self, header: &Value) -> Result<&Key, AuthError> {
         let (id, algorithm) = (text(header, "kid"), text(header, "alg").unwrap_or_default());
         let key_type = match algorithm.get(..2) {
             Some("RS" | "PS") => "RSA",
             Some("ES") => "EC",
             Some("Ed") => "OKP",
-            _ => return Err(Refused::Signature),
+            _ => return Err(AuthError::Signature),
         };
         let is_candidate = |key: &&Key| {
             let mut thumbprints = THUMBPRINTS.iter().zip(&key.thumbprints);
@@ -329,22 +335,22 @@ impl KeySet {
     pub(super) fn select_as_strimzi(
         &self,
         header: &Value,
-        terms: &StrimziTerms,
+        opts: &StrimziConfig,
         now_ms: i64,
-    ) -> Result<&Key, Refused> {
-        let expiry_ms = i64::try_from(terms.key_expiry.as_millis()).unwrap_or(i64::MAX);
+    ) -> Result<&Key, AuthError> {
+        let expiry_ms = i64::try_from(opts.key_expiry.as_millis()).unwrap_or(i64::MAX);
         if self.loaded_ms.is_some_and(|at| now_ms.saturating_sub(at) >= expiry_ms) {
-            return Err(Refused::Claims(
+            return Err(AuthError::Claims(
                 "cannot be verified: the JWKS is older than oauth.jwks.expiry.seconds",
             ));
         }
         let found = self.keys.iter().rfind(|key| {
             key.id.as_deref() == text(header, "kid")
                 && key.key_type != "OKP"
-                && (terms.ignores_key_use || key.usage.as_deref() == Some("sig"))
+                && (opts.ignores_key_use || key.usage.as_deref() == Some("sig"))
         });
         found
-            .filter(|key| key.may_verify || terms.ignores_key_use)
+            .filter(|key| key.may_verify || opts.ignores_key_use)
             .ok_or_else(|| unknown_key(header))
     }
 }

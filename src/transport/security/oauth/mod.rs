@@ -15,7 +15,7 @@ use serde_json::Value;
 
 pub use self::keys::KeySet;
 use self::{claims::time, keys::ShortRsa};
-use crate::config::oauth::{TokenClient, TokenTerms, strimzi::StrimziTerms};
+use crate::config::oauth::{TokenClient, TokenConfig, strimzi::StrimziConfig};
 
 mod claims;
 pub(crate) mod introspection;
@@ -25,7 +25,7 @@ mod validation_test;
 
 /// Why a token does not do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum AuthError {
     /// The message is none of OAUTHBEARER.
     #[error("Invalid OAUTHBEARER client first message{0}")]
     Malformed(&'static str),
@@ -49,8 +49,9 @@ pub enum Refused {
     Scope,
 }
 
-impl Refused {
-    /// What the client is told of it, as JSON (RFC 7628, section 3.2.2); `None` where it is told nothing.
+impl AuthError {
+    /// What the client is sent about it, as JSON (RFC 7628, section 3.2.2); `None` where it is sent
+    /// nothing.
     #[must_use]
     pub const fn status(&self) -> Option<&'static str> {
         match self {
@@ -63,7 +64,7 @@ impl Refused {
     /// Whether a newer JWKS could change the outcome. A provider that rotates a key without changing
     /// its id, or that uses no ids, causes a wrong signature.
     #[must_use]
-    pub const fn suggests_new_key(&self) -> bool {
+    pub(crate) const fn suggests_new_key(&self) -> bool {
         matches!(self, Self::UnknownKey(_) | Self::Signature)
     }
 }
@@ -79,8 +80,8 @@ fn text<'a>(value: &'a Value, field: &str) -> Option<&'a str> {
 ///
 /// # Errors
 /// `Malformed`.
-pub fn token_of(message: &[u8]) -> Result<(&str, &str), Refused> {
-    let malformed = || Refused::Malformed("");
+pub(crate) fn token_of(message: &[u8]) -> Result<(&str, &str), AuthError> {
+    let malformed = || AuthError::Malformed("");
     let message = str::from_utf8(message).map_err(|_| malformed())?;
     let (header, pairs) = message.split_once('\x01').ok_or_else(malformed)?;
     let acts_for = header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(','));
@@ -99,11 +100,11 @@ pub fn token_of(message: &[u8]) -> Result<(&str, &str), Refused> {
             token = Some(value);
         }
     }
-    let value = token.ok_or(Refused::Malformed(": 'auth' not specified"))?;
+    let value = token.ok_or(AuthError::Malformed(": 'auth' not specified"))?;
     let (scheme, token) =
-        value.split_once(' ').ok_or(Refused::Malformed(": invalid 'auth' format"))?;
+        value.split_once(' ').ok_or(AuthError::Malformed(": invalid 'auth' format"))?;
     if !scheme.eq_ignore_ascii_case("bearer") {
-        return Err(Refused::Malformed(": the scheme is not Bearer"));
+        return Err(AuthError::Malformed(": the scheme is not Bearer"));
     }
     Ok((acts_for, token.trim_start()))
 }
@@ -114,17 +115,17 @@ pub fn token_of(message: &[u8]) -> Result<(&str, &str), Refused> {
 /// Why it does not do.
 pub fn check(
     token: &str,
-    terms: &TokenTerms,
+    opts: &TokenConfig,
     keys: &KeySet,
     now_ms: i64,
-) -> Result<Bearer, Refused> {
-    // Such terms have no keys, which below would mean that no signature is needed.
-    if terms.introspection().is_some() {
-        return Err(Refused::Token("it is too long for introspection"));
+) -> Result<Bearer, AuthError> {
+    // Such options have no keys, which below would mean that no signature is needed.
+    if opts.introspection().is_some() {
+        return Err(AuthError::Token("it is too long for introspection"));
     }
-    let keys = terms.keys.is_some().then_some(keys);
-    let jwt = decode(token, keys, terms.strimzi.as_ref(), ShortRsa::Rejected, now_ms)?;
-    claims::validate(&jwt.claims, terms, now_ms)
+    let keys = opts.keys.is_some().then_some(keys);
+    let jwt = decode(token, keys, opts.strimzi.as_ref(), ShortRsa::Rejected, now_ms)?;
+    claims::validate(&jwt.claims, opts, now_ms)
 }
 
 /// The content of a JWT.
@@ -140,7 +141,7 @@ pub struct Jwt {
 ///
 /// # Errors
 /// It is malformed, or has no such signature.
-pub fn verify_signature(token: &str, keys: &KeySet, now_ms: i64) -> Result<Jwt, Refused> {
+pub fn verify_signature(token: &str, keys: &KeySet, now_ms: i64) -> Result<Jwt, AuthError> {
     decode(token, Some(keys), None, ShortRsa::Accepted, now_ms)
 }
 
@@ -148,51 +149,53 @@ pub fn verify_signature(token: &str, keys: &KeySet, now_ms: i64) -> Result<Jwt, 
 fn decode(
     token: &str,
     keys: Option<&KeySet>,
-    strimzi: Option<&StrimziTerms>,
+    strimzi: Option<&StrimziConfig>,
     short_rsa: ShortRsa,
     now_ms: i64,
-) -> Result<Jwt, Refused> {
+) -> Result<Jwt, AuthError> {
     let parts: Vec<&str> = token.split('.').collect();
     let [header, claims, signature] = parts[..] else {
-        return Err(Refused::Token("expected three parts"));
+        return Err(AuthError::Token("expected three parts"));
     };
     let json = |part: &str| -> Option<Value> {
         claims::parse_json(&URL_SAFE_NO_PAD.decode(part.trim_end_matches('=')).ok()?)
     };
     let fields = json(header)
-        .ok_or(Refused::Token("its header is not valid JSON, or has a duplicate name"))?;
+        .ok_or(AuthError::Token("its header is not valid JSON, or has a duplicate name"))?;
     // No extension is implemented, so none may be critical (RFC 7515, section 4.1.11).
     if fields.get("crit").is_some() {
-        return Err(Refused::Token("its header has critical extensions (crit)"));
+        return Err(AuthError::Token("its header has critical extensions (crit)"));
     }
     let algorithm = text(&fields, "alg").unwrap_or_default();
     if let Some(keys) = keys {
         let is_text = |name: &&str| fields.get(name).is_none_or(|v| v.is_string() || v.is_null());
         if !["kid", "cty", "x5t", "x5t#S256"].iter().all(is_text) {
-            return Err(Refused::Token("kid, cty or a thumbprint in its header is not a string"));
+            return Err(AuthError::Token("kid, cty or a thumbprint in its header is not a string"));
         }
         let content_type = text(&fields, "cty").unwrap_or_default().to_ascii_lowercase();
         if matches!(content_type.as_str(), "jwt" | "application/jwt") {
-            return Err(Refused::Token("nested tokens (cty) are not supported"));
+            return Err(AuthError::Token("nested tokens (cty) are not supported"));
         }
         let key = match strimzi {
             None => keys.select(&fields)?,
             Some(strimzi) => keys.select_as_strimzi(&fields, strimzi, now_ms)?,
         };
-        let proof = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Refused::Signature)?;
+        let proof = URL_SAFE_NO_PAD.decode(signature).map_err(|_| AuthError::Signature)?;
         let signed = token.len() - signature.len() - 1;
         key.verify(algorithm, &token.as_bytes()[..signed], &proof, short_rsa)?;
     } else if algorithm != "none" || !signature.is_empty() {
-        return Err(Refused::Token("it is signed, but this listener accepts only unsigned tokens"));
+        return Err(AuthError::Token(
+            "it is signed, but this listener accepts only unsigned tokens",
+        ));
     }
     let claims = json(claims)
-        .ok_or(Refused::Token("its claims are not valid JSON, or have a duplicate name"))?;
+        .ok_or(AuthError::Token("its claims are not valid JSON, or have a duplicate name"))?;
     Ok(Jwt { header: fields, claims })
 }
 
 /// The claims of a JWT that has been verified.
 #[must_use]
-pub fn claims_of(token: &str) -> Option<Value> {
+pub(crate) fn claims_of(token: &str) -> Option<Value> {
     let part = token.split('.').nth(1)?.trim_end_matches('=');
     claims::parse_json(&URL_SAFE_NO_PAD.decode(part).ok()?)
 }
@@ -240,30 +243,32 @@ pub fn basic_authorization(id: &str, secret: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")))
 }
 
-/// The token in the answer to that, and when it ends, in milliseconds since the Unix epoch.
+/// The token in the response to that, and when it ends, in milliseconds since the Unix epoch.
 ///
 /// # Errors
 /// There is none.
-pub fn granted(answer: &[u8]) -> Result<(String, i64), String> {
-    let answer: Value = serde_json::from_slice(answer).map_err(|_| "the response is not JSON")?;
+pub(crate) fn granted(response: &[u8]) -> Result<(String, i64), String> {
+    let response: Value =
+        serde_json::from_slice(response).map_err(|_| "the response is not JSON")?;
     // As `JwtResponseParser` looks for it.
-    let token = ["access_token", "id_token"].into_iter().find_map(|field| text(&answer, field));
+    let token = ["access_token", "id_token"].into_iter().find_map(|field| text(&response, field));
     issued(token.ok_or("the response has no access_token")?)
 }
 
 /// A token that is not a JWT and its lifetime in milliseconds, if the response has both.
-pub(crate) fn granted_opaque(answer: &[u8]) -> Option<(String, i64)> {
-    let answer: Value = serde_json::from_slice(answer).ok()?;
-    Some((text(&answer, "access_token")?.to_owned(), time(&answer, "expires_in")?))
+pub(crate) fn granted_opaque(response: &[u8]) -> Option<(String, i64)> {
+    let response: Value = serde_json::from_slice(response).ok()?;
+    Some((text(&response, "access_token")?.to_owned(), time(&response, "expires_in")?))
 }
 
 /// Why there is none, as whoever issues them says it (section 5.2).
 #[must_use]
-pub fn denied(answer: &[u8]) -> Option<String> {
-    let answer: Value = serde_json::from_slice(answer).ok()?;
-    let said = ["error", "error_description"].into_iter().filter_map(|field| text(&answer, field));
-    let said = said.collect::<Vec<_>>().join(": ");
-    (!said.is_empty()).then(|| said.chars().take(500).collect())
+pub fn denied(response: &[u8]) -> Option<String> {
+    let response: Value = serde_json::from_slice(response).ok()?;
+    let message =
+        ["error", "error_description"].into_iter().filter_map(|field| text(&response, field));
+    let message = message.collect::<Vec<_>>().join(": ");
+    (!message.is_empty()).then(|| message.chars().take(500).collect())
 }
 
 /// A token that somebody issued, and when it ends, in milliseconds since the Unix epoch. Whether it is good
@@ -271,7 +276,7 @@ pub fn denied(answer: &[u8]) -> Option<String> {
 ///
 /// # Errors
 /// It is none.
-pub fn issued(token: &str) -> Result<(String, i64), String> {
+pub(crate) fn issued(token: &str) -> Result<(String, i64), String> {
     let claims = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     let claims = claims.and_then(|part| serde_json::from_slice::<Value>(&part).ok());
     let claims = claims.ok_or("the token is not a JWT")?;
@@ -294,8 +299,8 @@ mod tests {
 
     pub(super) const NOW: i64 = 1_700_000_000_000;
 
-    pub(super) fn terms() -> TokenTerms {
-        TokenTerms {
+    pub(super) fn opts() -> TokenConfig {
+        TokenConfig {
             keys: Some("file:/keys".to_owned()),
             tls: Tls::of(&|_| None).unwrap(),
             refresh: Duration::ZERO,
@@ -335,10 +340,9 @@ mod tests {
         const GOOD: &str =
             r#"{"sub":"alice","iss":"us","aud":["x","kafka"],"iat":1699999990,"exp":1700000060}"#;
         let (pair, keys) = issuer();
-        let ask = |header: &str, claims: &str| {
-            check(&signed(&pair, header, claims), &terms(), &keys, NOW)
-        };
-        assert_eq!(ask(HEADER, GOOD), Ok(("alice".to_owned(), 1_700_000_060_000)));
+        let send =
+            |header: &str, claims: &str| check(&signed(&pair, header, claims), &opts(), &keys, NOW);
+        assert_eq!(send(HEADER, GOOD), Ok(("alice".to_owned(), 1_700_000_060_000)));
         for (claims, why) in [
             (GOOD.replace("1700000060", "1699999960"), "has expired"),
             (GOOD.replace("1699999990", "1700000070"), "expires before its issue time (iat)"),
@@ -347,22 +351,22 @@ mod tests {
             (GOOD.replace("alice", " "), "has no claim with a user name"),
             (GOOD.replace("\"exp\"", "\"end\""), "has no expiry (exp)"),
         ] {
-            assert_eq!(ask(HEADER, &claims), Err(Refused::Claims(why)), "{claims}");
+            assert_eq!(send(HEADER, &claims), Err(AuthError::Claims(why)), "{claims}");
         }
-        assert_eq!(ask(r#"{"alg":"none","kid":"k"}"#, GOOD), Err(Refused::Signature));
-        let other_type = ask(r#"{"alg":"RS256","kid":"k"}"#, GOOD);
-        assert_eq!(other_type, Err(Refused::UnknownKey("k".to_owned())));
-        let unknown = ask(r#"{"alg":"ES256","kid":"other"}"#, GOOD);
-        assert_eq!(unknown, Err(Refused::UnknownKey("other".to_owned())));
+        assert_eq!(send(r#"{"alg":"none","kid":"k"}"#, GOOD), Err(AuthError::Signature));
+        let other_type = send(r#"{"alg":"RS256","kid":"k"}"#, GOOD);
+        assert_eq!(other_type, Err(AuthError::UnknownKey("k".to_owned())));
+        let unknown = send(r#"{"alg":"ES256","kid":"other"}"#, GOOD);
+        assert_eq!(unknown, Err(AuthError::UnknownKey("other".to_owned())));
         let (stranger, _) = issuer();
         let forged = signed(&stranger, HEADER, GOOD);
-        assert_eq!(check(&forged, &terms(), &keys, NOW), Err(Refused::Signature));
+        assert_eq!(check(&forged, &opts(), &keys, NOW), Err(AuthError::Signature));
         let claims = serde_json::from_str(GOOD).unwrap();
-        assert!(check(&unsigned(&claims), &terms(), &keys, NOW).is_err());
-        let open = TokenTerms { keys: None, ..terms() };
+        assert!(check(&unsigned(&claims), &opts(), &keys, NOW).is_err());
+        let open = TokenConfig { keys: None, ..opts() };
         assert!(check(&unsigned(&claims), &open, &keys, NOW).is_ok());
-        let strict = TokenTerms { required: vec!["write".to_owned()], ..open };
-        assert_eq!(check(&unsigned(&claims), &strict, &keys, NOW), Err(Refused::Scope));
+        let strict = TokenConfig { required: vec!["write".to_owned()], ..open };
+        assert_eq!(check(&unsigned(&claims), &strict, &keys, NOW), Err(AuthError::Scope));
     }
 
     #[test]
@@ -386,7 +390,7 @@ mod tests {
         #[test]
         fn no_text_is_taken_for_a_token(text in "[a-zA-Z0-9._=-]{0,60}", bytes: Vec<u8>) {
             let _ = (token_of(&bytes), KeySet::parse(&bytes));
-            prop_assert!(check(&text, &terms(), &KeySet::default(), NOW).is_err());
+            prop_assert!(check(&text, &opts(), &KeySet::default(), NOW).is_err());
         }
     }
 }

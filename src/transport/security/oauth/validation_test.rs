@@ -13,7 +13,7 @@ use openssl::{
 use serde_json::json;
 
 use super::{
-    tests::{NOW, terms},
+    tests::{NOW, opts},
     *,
 };
 use crate::config::{ServerConfig, Sources};
@@ -85,11 +85,11 @@ fn key_set(keys: &[Value]) -> KeySet {
     KeySet::parse(json!({ "keys": keys }).to_string().as_bytes()).unwrap()
 }
 
-fn user(token: &str, terms: &TokenTerms, keys: &KeySet) -> Option<String> {
-    check(token, terms, keys, NOW).ok().map(|(user, _)| user)
+fn user(token: &str, opts: &TokenConfig, keys: &KeySet) -> Option<String> {
+    check(token, opts, keys, NOW).ok().map(|(user, _)| user)
 }
 
-fn strimzi(options: &str) -> TokenTerms {
+fn strimzi(options: &str) -> TokenConfig {
     let text = format!(
         "process.roles=broker\nnode.id=1\ncontroller.quorum.voters=2@localhost:9093\n\
          controller.listener.names=C\nlisteners=PLAINTEXT://:9092,A://:9094\n\
@@ -145,11 +145,11 @@ fn the_key_is_chosen_as_kafka_chooses_it() {
         ("nested", vec![ec.jwk(&same)], &ec, &json!({"cty": "JWT"}), false),
         ("all revoked", Vec::new(), &ec, &same, false),
     ] {
-        let user = user(&signer.token(header, &same), &terms(), &key_set(&keys));
+        let user = user(&signer.token(header, &same), &opts(), &key_set(&keys));
         assert_eq!(user.is_some(), is_accepted, "{case}");
     }
     let weak = SigningKey::rsa(1024);
-    let error = check(&weak.token(&same, &same), &terms(), &key_set(&[weak.jwk(&same)]), NOW);
+    let error = check(&weak.token(&same, &same), &opts(), &key_set(&[weak.jwk(&same)]), NOW);
     assert!(error.unwrap_err().to_string().contains("2048 bits"));
 }
 
@@ -178,7 +178,7 @@ fn claims_are_validated_as_kafka_validates_them() {
         (json!({"scope": ["a", " a"]}), None),
         (json!({"sub": " alice\u{a0}"}), Some("alice\u{a0}")),
     ] {
-        let user = user(&key.token(&json!({}), &claims), &terms(), &keys);
+        let user = user(&key.token(&json!({}), &claims), &opts(), &keys);
         assert_eq!(user.as_deref(), expected, "{claims}");
     }
 }
@@ -215,11 +215,11 @@ fn strimzis_claim_options_apply() {
 fn strimzi_needs_a_fresh_signing_key_with_the_tokens_id() {
     let (key, same) = (SigningKey::p521(), json!({}));
     let (token, keys) = (key.token(&same, &same), key_set(&[key.jwk(&same)]));
-    let terms = strimzi("");
-    assert!(user(&key.token(&json!({"kid": null}), &same), &terms, &keys).is_none());
-    assert!(user(&token, &terms, &keys.clone().loaded_at(NOW - 359_000)).is_some());
-    assert!(user(&token, &terms, &keys.loaded_at(NOW - 360_000)).is_none());
+    let opts = strimzi("");
+    assert!(user(&key.token(&json!({"kid": null}), &same), &opts, &keys).is_none());
+    assert!(user(&token, &opts, &keys.clone().loaded_at(NOW - 359_000)).is_some());
+    assert!(user(&token, &opts, &keys.loaded_at(NOW - 360_000)).is_none());
     let keys = key_set(&[key.jwk(&json!({"use": null}))]);
-    assert!(user(&token, &terms, &keys).is_none());
+    assert!(user(&token, &opts, &keys).is_none());
     assert!(user(&token, &strimzi("oauth.jwks.ignore.key.use=true"), &keys).is_some());
 }

@@ -47,20 +47,20 @@ impl Certificate {
     pub fn read(der: &[u8]) -> Result<Self, String> {
         let unread = |e: der::Error| format!("cannot read a certificate: {e}");
         let parsed = Parsed::from_der(der).map_err(unread)?;
-        let told = parsed.tbs_certificate();
+        let fields = parsed.tbs_certificate();
         let parts: Vec<Vec<&AttributeTypeAndValue>> =
-            told.subject().iter_rdn().map(|rdn| rdn.iter().collect()).collect();
-        let alternative = told.get_extension::<SubjectAltName>().map_err(unread)?;
+            fields.subject().iter_rdn().map(|rdn| rdn.iter().collect()).collect();
+        let alternative = fields.get_extension::<SubjectAltName>().map_err(unread)?;
         let names = alternative.map(|(_, names)| names.0.iter().map(name).collect());
         let common_name = parts.iter().flatten().rev().find(|a| a.oid.to_string() == COMMON_NAME);
         Ok(Self {
             subject: parts.iter().rev().map(|rdn| relative(rdn)).collect::<Vec<_>>().join(","),
             names: names.unwrap_or_default(),
             common_name: common_name.and_then(|a| text(a.value.tag(), a.value.value())),
-            from: told.validity().not_before.to_unix_duration().as_secs(),
-            until: told.validity().not_after.to_unix_duration().as_secs(),
-            subject_der: told.subject().to_der().map_err(unread)?,
-            issuer_der: told.issuer().to_der().map_err(unread)?,
+            from: fields.validity().not_before.to_unix_duration().as_secs(),
+            until: fields.validity().not_after.to_unix_duration().as_secs(),
+            subject_der: fields.subject().to_der().map_err(unread)?,
+            issuer_der: fields.issuer().to_der().map_err(unread)?,
         })
     }
 
@@ -78,7 +78,7 @@ impl Certificate {
         self.common_name.as_ref().is_some_and(|cn| matches_host(&cn.to_ascii_lowercase(), &host))
     }
 
-    /// Whether its own key signed it, as far as its names tell.
+    /// Whether its own key signed it, as far as its names show.
     pub(super) fn is_self_issued(&self) -> bool {
         self.subject_der == self.issuer_der
     }

@@ -1,9 +1,9 @@
 //! What a set of certificate revocation lists (CRLs) says of one certificate.
 //!
 //! OpenSSL's verification decides whether a list vouches for a certificate: its scope, its signer and
-//! its extensions (RFC 5280, 6.3.3). It is asked link by link, because over a whole chain it stops at
-//! the first missing list, which hides a revocation further up, and it checks either no trusted CA or
-//! demands a list for each. The safe API has no callback to change that.
+//! its extensions (RFC 5280, 6.3.3). It is called link by link, because over a whole chain it stops
+//! at the first missing list, which hides a revocation further up, and it checks either no trusted
+//! CA or demands a list for each. The safe API has no callback to change that.
 //!
 //! OpenSSL consults only the newest list in scope. We are stricter: an entry in any list that the
 //! issuer has signed revokes, so no order or mix of lists in the file can readmit a certificate.
@@ -288,7 +288,7 @@ impl List {
         is_signed
     }
 
-    /// By CRL number (RFC 5280, 5.2.3), and by the time of issue where that does not tell.
+    /// By CRL number (RFC 5280, 5.2.3), and by the time of issue where that does not decide.
     fn is_older_than(&self, other: &Self) -> bool {
         match self.number.as_ref().zip(other.number.as_ref()) {
             Some((own, theirs)) if own != theirs => (own.len(), own) < (theirs.len(), theirs),

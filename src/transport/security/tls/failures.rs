@@ -5,7 +5,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 /// Why a handshake failed, for who looks after the node that says it.
 #[must_use]
 pub fn explain(e: &Error) -> String {
-    let cure = match e {
+    let fix = match e {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             return "the peer does not use TLS on this connection: use the listener's \
                     security.protocol, or another port"
@@ -44,11 +44,11 @@ pub fn explain(e: &Error) -> String {
         }
         _ => return e.to_string(),
     };
-    format!("{cure} ({e})")
+    format!("{fix} ({e})")
 }
 
 fn certificate(why: &CertificateError) -> String {
-    let cure = match why {
+    let fix = match why {
         CertificateError::UnknownIssuer => {
             "the peer's certificate is not signed by a CA in the truststore \
              (ssl.truststore.location)"
@@ -76,5 +76,5 @@ fn certificate(why: &CertificateError) -> String {
         }
         _ => "the peer's certificate is invalid",
     };
-    format!("{cure} ({why})")
+    format!("{fix} ({why})")
 }

@@ -3,11 +3,11 @@
 //! No socket is touched here, and files are read through the `Fs` port.
 
 mod certificate;
+mod certificates;
 mod chain;
 mod client;
 mod crl;
 mod failures;
-mod held;
 mod identity;
 mod jks;
 mod key;
@@ -29,13 +29,13 @@ use rustls::{
 };
 
 pub(crate) use self::revocation::Admitted;
+pub(crate) use self::revocation::CrlHealth;
 pub use self::{
     certificate::Certificate,
+    certificates::{Certificates, Renewal},
     client::Client,
     failures::explain,
-    held::{Certificates, Renewal},
     key::check_openssl,
-    revocation::CrlHealth,
     server::Server,
 };
 use crate::config::tls::{Tls, Version};

@@ -112,8 +112,8 @@ mod tests {
                 "openssl pkcs8 -topk8",
             ),
         ] {
-            let told = blocks(text).unwrap_err();
-            assert!(told.contains(why), "{text}: {told}");
+            let error = blocks(text).unwrap_err();
+            assert!(error.contains(why), "{text}: {error}");
         }
     }
 }

@@ -34,7 +34,7 @@ use crate::{
     },
 };
 
-/// What a listener shows of itself and asks of clients.
+/// What a listener shows of itself and requires of clients.
 #[derive(Debug)]
 pub struct Server {
     listener: String,
@@ -44,7 +44,7 @@ pub struct Server {
     is_provisional: AtomicBool,
 }
 
-/// What it shows and asks now.
+/// What it shows and requires now.
 #[derive(Debug)]
 struct Shown {
     config: Arc<ServerConfig>,
@@ -108,7 +108,7 @@ impl Server {
         let (provider, mut with_crls) = (provider(tls), None);
         let clients: Arc<dyn ClientCertVerifier> = match tls.client_auth {
             ClientAuth::None => Arc::new(NoClientAuth),
-            asked => {
+            client_auth => {
                 let trusted =
                     Arc::new(store::trusted(tls.trusted.as_ref(), fs)?.unless_revoked(crls));
                 with_crls = crls.map(|_| Arc::clone(&trusted));
@@ -120,7 +120,7 @@ impl Server {
                     let key = "ssl.truststore.location".to_owned();
                     return Err(TlsError::Settings { key, why });
                 }
-                Arc::new(OfClients { trusted, is_mandatory: asked == ClientAuth::Required })
+                Arc::new(OfClients { trusted, is_mandatory: client_auth == ClientAuth::Required })
             }
         };
         let mut config = ServerConfig::builder_with_provider(provider)
@@ -143,7 +143,7 @@ impl Server {
         })
     }
 
-    /// Has connections that begin from here on find what `other` shows and asks.
+    /// Has connections that begin from here on find what `other` shows and requires.
     pub(super) fn become_like(&self, other: &Self) {
         self.now.store(other.now.load_full());
     }

@@ -286,9 +286,9 @@ mod tests {
             ("none.pem", None, "no such file"),
             ("../../../Cargo.toml", None, "has no certificate and no key"),
         ] {
-            let told = identity_of(&golden(name, password)).unwrap_err();
-            assert!(told.starts_with("the.key=/") && told.contains(why), "{name}: {told}");
-            assert!(!told.contains("changeit") && !told.contains("wrong"), "{told}");
+            let error = identity_of(&golden(name, password)).unwrap_err();
+            assert!(error.starts_with("the.key=/") && error.contains(why), "{name}: {error}");
+            assert!(!error.contains("changeit") && !error.contains("wrong"), "{error}");
         }
     }
 

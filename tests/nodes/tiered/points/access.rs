@@ -24,8 +24,8 @@ fn a_copy_is_not_open_to_more_users_than_its_original() {
     assert_fails(run(staging.node(1), " --topic t --as t"), "would let everyone in");
     let other_risk = run(staging.node(1), " --topic t --as t --accept missing-records");
     assert_fails(other_risk, "--accept wider-access");
-    let said = run(staging.node(1), " --topic t --as t --accept wider-access").unwrap();
-    assert!(said.contains("would let everyone in"), "{said}");
+    let output = run(staging.node(1), " --topic t --as t --accept wider-access").unwrap();
+    assert!(output.contains("would let everyone in"), "{output}");
 }
 
 #[test]

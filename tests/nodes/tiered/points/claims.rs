@@ -35,7 +35,7 @@ fn with_staging(settings: &str, staging_id: &str) -> (Cluster, Cluster, Bucket) 
 
 fn claim(node: &Node) {
     eventually("it takes the bucket back", || {
-        tool(node, "bucket claim --force").is_ok_and(|said| said.contains("now owns"))
+        tool(node, "bucket claim --force").is_ok_and(|output| output.contains("now owns"))
     });
 }
 
@@ -160,8 +160,8 @@ fn a_restore_doubts_the_other_cluster_if_the_points_after_the_claim_are_lost() {
             fs::remove_file(lost).unwrap();
         }
 
-        let said = plan(node).unwrap_or_else(|said| said);
-        assert!(said.contains(doubt), "{said}");
+        let output = plan(node).unwrap_or_else(|output| output);
+        assert!(output.contains(doubt), "{output}");
     }
 }
 
@@ -204,8 +204,8 @@ fn a_restore_refuses_a_point_that_the_other_cluster_wrote_after_the_claim() {
     // Only the point before it shows that.
     let points = bucket.of_points("points");
     fs::write(&points[points.len() - 2], "corrupt").unwrap();
-    let said = plan(node).unwrap_or_else(|said| said);
-    assert!(said.contains("incomplete: whether another cluster wrote point"), "{said}");
+    let output = plan(node).unwrap_or_else(|output| output);
+    assert!(output.contains("incomplete: whether another cluster wrote point"), "{output}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use rdkafka::{
 };
 
 use super::*;
-use crate::harness::PATIENCE;
+use crate::harness::WAIT_TIMEOUT;
 
 /// Each transaction writes its number to `a` and `b`, with an old timestamp, and commits the next
 /// as the offset of `t`. Every fifth is aborted first.
@@ -17,7 +17,7 @@ fn copy_until(cluster: &Cluster, stops: &AtomicBool) {
     let producer: BaseProducer =
         cluster.client().set("transactional.id", "x").set("linger.ms", "0").create().unwrap();
     let group: BaseConsumer = cluster.client().set("group.id", "g").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     for number in (0..2000).take_while(|_| !stops.load(Relaxed)) {
         for commits in [false, true].into_iter().skip(usize::from(number % 5 > 0)) {
             producer.begin_transaction().unwrap();
@@ -27,14 +27,14 @@ fn copy_until(cluster: &Cluster, stops: &AtomicBool) {
                     .send(BaseRecord::to(topic).key("k").payload(&value).timestamp(time))
                     .unwrap();
             }
-            producer.flush(PATIENCE).unwrap();
+            producer.flush(WAIT_TIMEOUT).unwrap();
             let mut offsets = TopicPartitionList::new();
             offsets.add_partition_offset("t", 0, Offset::Offset(number + 1)).unwrap();
             let metadata = group.group_metadata().unwrap();
-            producer.send_offsets_to_transaction(&offsets, &metadata, PATIENCE).unwrap();
+            producer.send_offsets_to_transaction(&offsets, &metadata, WAIT_TIMEOUT).unwrap();
             match commits {
-                true => producer.commit_transaction(PATIENCE).unwrap(),
-                false => producer.abort_transaction(PATIENCE).unwrap(),
+                true => producer.commit_transaction(WAIT_TIMEOUT).unwrap(),
+                false => producer.abort_transaction(WAIT_TIMEOUT).unwrap(),
             }
         }
     }
@@ -65,8 +65,8 @@ fn every_point_under_load_has_whole_transactions_and_their_offsets() {
     });
     drop(old);
 
-    for said in points {
-        let number = number_in(&said.unwrap());
+    for output in points {
+        let number = number_in(&output.unwrap());
         let new = Cluster::of(1, &(bucket.settings() + READ_ONLY));
         run(new.node(1), &format!(" --point {number} --max-replication-factor 1")).unwrap();
         let done = committed(new.node(1), "g").unwrap();
@@ -99,16 +99,16 @@ fn a_copy_aborts_an_open_transaction_and_leaves_the_live_one_alone() {
     let producer: BaseProducer = cluster.client().set("transactional.id", "x").create().unwrap();
     let send = |topic, value: &str| {
         producer.send(BaseRecord::to(topic).key("k").payload(value)).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(WAIT_TIMEOUT).unwrap();
     };
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     send("t", "1");
     point(node);
 
     run(node, " --topic t --as copy").unwrap();
     send("copy", "2");
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(WAIT_TIMEOUT).unwrap();
 
     eventually("it is committed", || numbers(&cluster, "t") == [1]);
     eventually("the copy has only its own", || numbers(&cluster, "copy") == [2]);

@@ -41,8 +41,8 @@ fn no_history_expires_while_a_restored_partition_is_in_no_later_point() {
     eventually("the retention has passed", || newest() >= later as f64);
     let expire = format!("backup expire --before {later} --execute");
     assert_fails(tool(node, &expire), "lacks partitions");
-    let said = restore(node, &format!("verify --point {first}")).unwrap();
-    assert!(said.contains("verified: 20 records"), "{said}");
+    let output = restore(node, &format!("verify --point {first}")).unwrap();
+    assert!(output.contains("verified: 20 records"), "{output}");
 
     new.node_mut(2).restart();
     eventually("it expires", || restore(new.node(1), &format!("plan --point {first}")).is_err());
@@ -60,7 +60,7 @@ fn a_point_without_acknowledged_records_below_min_isr_is_not_exact() {
 
     let mut request = requests::produce("t", &Batch::of(20, 10, -1), None);
     request.acks = 1;
-    let response = cluster.node(1).ask(&request, 9);
+    let response = cluster.node(1).call(&request, 9);
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
     assert_fails(tool(cluster.node(1), "backup now"), "t-0 is below min.insync.replicas");
 
@@ -84,8 +84,8 @@ fn the_last_exact_point_outlasts_an_offline_partition() {
     let has_exact = || restore(node, "list").unwrap().contains("  exact");
     assert!(has_exact());
     eventually("the status names the stopped broker", || {
-        let said = tool(node, "backup status --json").unwrap_or_else(|said| said);
-        said.contains("broker 2 is down")
+        let output = tool(node, "backup status --json").unwrap_or_else(|output| output);
+        output.contains("broker 2 is down")
     });
 
     let expire = format!("backup expire --before {inexact} --execute");
@@ -171,8 +171,8 @@ impl Watcher {
     pub(super) fn end(self) -> Result<String, String> {
         let progress: String = self.progress.map(Result::unwrap).collect();
         let output = self.child.wait_with_output().unwrap();
-        let said = progress + &String::from_utf8(output.stdout).unwrap();
-        if output.status.success() { Ok(said) } else { Err(said) }
+        let text = progress + &String::from_utf8(output.stdout).unwrap();
+        if output.status.success() { Ok(text) } else { Err(text) }
     }
 }
 
@@ -196,8 +196,8 @@ fn a_run_that_only_watches_tells_that_problems_were_ignored() {
     let watching = Watcher::attach(cluster.node(1), " --topic t --as x");
     cluster.node_mut(2).restart();
 
-    for said in [ignoring.end().unwrap(), watching.end().unwrap()] {
-        assert!(said.contains("records may be missing"), "{said}");
+    for output in [ignoring.end().unwrap(), watching.end().unwrap()] {
+        assert!(output.contains("records may be missing"), "{output}");
     }
 }
 
@@ -236,7 +236,7 @@ fn a_restore_of_an_emptied_partition_ends_only_when_its_followers_have_its_start
     await_offset(cluster.node(2), EARLIEST, 200);
     point(cluster.node(2));
     tool(cluster.node(2), "topics --delete --topic t").unwrap();
-    // The restore may ask either broker whether the name is free.
+    // The restore may check with either broker that the name is free.
     eventually("the topic is gone", || cluster.brokers().all(|n| n.partition("t", 0).is_none()));
 
     run(cluster.node(2), " --topic t --as t").unwrap();
@@ -263,7 +263,7 @@ fn a_stop_closes_no_partition_of_a_broker_that_registered_with_it() {
 
     // No test can force a common batch, so any pair will do without one.
     let epoch = |id: i32| {
-        let line = cluster.node(id).said("Successfully registered").remove(0);
+        let line = cluster.node(id).log_lines("Successfully registered").remove(0);
         line.split_once("epoch=").unwrap().1.to_owned()
     };
     let mut pairs = ids.flat_map(|a| (2..a).map(move |b| (a, b)));

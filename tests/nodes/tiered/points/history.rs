@@ -10,7 +10,7 @@ use std::{
 use rdkafka::producer::{BaseProducer, BaseRecord};
 
 use super::*;
-use crate::harness::{PATIENCE, binary};
+use crate::harness::{WAIT_TIMEOUT, binary};
 
 #[test]
 fn a_wrong_retention_is_undone_in_the_running_cluster() {
@@ -93,7 +93,7 @@ fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
     send(node, 0, &Batch { values, timestamp: now_ms(), ..Batch::default() });
     point(node);
 
-    let doctor = tool(node, "doctor").unwrap_or_else(|said| said);
+    let doctor = tool(node, "doctor").unwrap_or_else(|output| output);
     let advice = doctor.split_once("`vltava restore run").unwrap_or_else(|| panic!("{doctor}")).1;
     run(node, &advice.split('`').next().unwrap().replace("NAME", "lost")).unwrap();
     run(node, " --topic t --as now --accept truncated-logs").unwrap();
@@ -157,14 +157,14 @@ fn a_fork_is_reported_while_the_chain_awaits_its_replacement() {
     // Without a leader, nothing replaces the chain that has the corrupt piece.
     cluster.node_mut(2).stop();
     spoil(&bucket);
-    let said = tool(cluster.node(1), "backup now --verify").unwrap_or_else(|said| said);
-    assert!(said.contains("t-0 is uploaded again"), "{said}");
+    let output = tool(cluster.node(1), "backup now --verify").unwrap_or_else(|output| output);
+    assert!(output.contains("t-0 is uploaded again"), "{output}");
 
     cluster.node_mut(3).restart();
     await_offset(cluster.node(3), LATEST, 100);
     point(cluster.node(1));
-    let said = tool(cluster.node(1), "backup status").unwrap_or_else(|said| said);
-    assert!(said.contains("the log of t-0 has lost records"), "{said}");
+    let output = tool(cluster.node(1), "backup status").unwrap_or_else(|output| output);
+    assert!(output.contains("the log of t-0 has lost records"), "{output}");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_stop_right_after_a_restart_saves_every_acknowledged_record() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let began = Instant::now();
-            while !has_stopped.load(Relaxed) && began.elapsed() < PATIENCE {
+            while !has_stopped.load(Relaxed) && began.elapsed() < WAIT_TIMEOUT {
                 _ = producer.send(BaseRecord::to("t").key("k").payload("v"));
                 producer.poll(Duration::from_millis(1));
             }
@@ -309,14 +309,16 @@ fn a_lower_retention_applies_after_the_earlier_points_are_deleted() {
     assert_eq!(node.alter((requests::BROKER, ""), &lower).error_message, None);
     let kept = point(node);
     let advice = format!("`vltava backup expire --before {kept}` deletes them");
-    eventually(&advice, || tool(node, "backup status").is_ok_and(|said| said.contains(&advice)));
+    eventually(&advice, || {
+        tool(node, "backup status").is_ok_and(|output| output.contains(&advice))
+    });
     restore(node, &format!("verify --point {first}")).unwrap();
 
     tool(node, &format!("backup expire --before {kept} --execute")).unwrap();
     eventually("a later point expires", || {
         point(node);
         let verified = restore(node, &format!("verify --point {kept}"));
-        verified.is_err_and(|said| said.contains("the bucket has the points"))
+        verified.is_err_and(|output| output.contains("the bucket has the points"))
     });
 }
 

@@ -27,12 +27,12 @@ fn plain(node: &Node, replicas: &[i32], configs: &[(&str, &str)]) {
 /// Waits until the cluster uses points.
 fn await_first_point(node: &Node) {
     eventually("the first point", || {
-        tool(node, "backup status").is_ok_and(|said| said.contains("newest restore point"))
+        tool(node, "backup status").is_ok_and(|output| output.contains("newest restore point"))
     });
 }
 
-fn number_in(said: &str) -> u64 {
-    let after = said.split_once("number ").unwrap_or_else(|| panic!("{said}")).1;
+fn number_in(output: &str) -> u64 {
+    let after = output.split_once("number ").unwrap_or_else(|| panic!("{output}")).1;
     after.split(',').next().unwrap().parse().unwrap()
 }
 
@@ -69,9 +69,9 @@ fn all(offsets: Range<i64>) -> Vec<i64> {
 }
 
 impl Bucket {
-    /// The files in `vltava/backup/{folder}`, in order.
-    fn of_points(&self, folder: &str) -> Vec<PathBuf> {
-        let entries = self.path().join("vltava/backup").join(folder).read_dir();
+    /// The files in `vltava/backup/{subdir}`, in order.
+    fn of_points(&self, subdir: &str) -> Vec<PathBuf> {
+        let entries = self.path().join("vltava/backup").join(subdir).read_dir();
         let mut all: Vec<_> = entries.into_iter().flatten().map(|e| e.unwrap().path()).collect();
         all.sort();
         all
@@ -98,7 +98,7 @@ fn commit(node: &Node, group: &str, offset: i64) {
 }
 
 fn committed(node: &Node, group: &str) -> Option<i64> {
-    let said = tool(node, &format!("consumer-groups --describe --group {group}")).ok()?;
-    let row = said.lines().find(|line| line.starts_with(&format!("{group} ")))?;
+    let output = tool(node, &format!("consumer-groups --describe --group {group}")).ok()?;
+    let row = output.lines().find(|line| line.starts_with(&format!("{group} ")))?;
     row.split_whitespace().nth(3)?.parse().ok()
 }

@@ -29,8 +29,8 @@ fn history_is_not_expired_in_favor_of_a_corrupt_point() {
     flip(bucket.of_points("data").last().unwrap());
 
     assert_fails(tool(node, &format!("backup expire --before {second} --execute")), "is corrupt");
-    let said = restore(node, &format!("verify --point {first}")).unwrap();
-    assert!(said.contains("verified: 100 records"), "{said}");
+    let output = restore(node, &format!("verify --point {first}")).unwrap();
+    assert!(output.contains("verified: 100 records"), "{output}");
 }
 
 #[test]
@@ -41,14 +41,15 @@ fn lost_objects_are_noticed_and_written_again() {
     write(node, 0..100);
     commit(node, "g", 7);
 
-    for folder in ["data", "points"] {
+    for subdir in ["data", "points"] {
         eventually("all is saved", || {
-            let is_whole = |said: String| said.contains("100 records") && said.contains("1 groups");
+            let is_whole =
+                |output: String| output.contains("100 records") && output.contains("1 groups");
             restore(node, "verify").is_ok_and(is_whole)
         });
         node.freeze();
-        bucket.of_points(folder).iter().for_each(|path| fs::remove_file(path).unwrap());
-        assert!(plan(node).is_err(), "without {folder}");
+        bucket.of_points(subdir).iter().for_each(|path| fs::remove_file(path).unwrap());
+        assert!(plan(node).is_err(), "without {subdir}");
         node.thaw();
     }
     await_saved(node, "t-0", 100);
@@ -87,8 +88,8 @@ fn a_new_encryption_key_leaves_nothing_stale_and_the_old_one_still_restores() {
         point(node);
     }
     let verify_old = format!("verify --point {old}");
-    let said = restore(node, &verify_old).unwrap_err();
-    assert!(said.contains("decryption.keys") && !said.contains("corrupt"), "{said}");
+    let error = restore(node, &verify_old).unwrap_err();
+    assert!(error.contains("decryption.keys") && !error.contains("corrupt"), "{error}");
     for command in ["backup status", "doctor"] {
         assert_fails(tool(node, command), "restore points cannot be read");
     }
@@ -139,8 +140,8 @@ fn a_compacted_topic_returns_with_the_values_of_each_point() {
 fn no_command_vouches_for_a_point_that_the_bucket_has_lost() {
     let (cluster, bucket, _) = saved("", &[], 100);
     let node = cluster.node(1);
-    for folder in ["data", "points"] {
-        bucket.of_points(folder).iter().for_each(|path| fs::remove_file(path).unwrap());
+    for subdir in ["data", "points"] {
+        bucket.of_points(subdir).iter().for_each(|path| fs::remove_file(path).unwrap());
         assert_fails(tool(node, "backup status"), "cannot be restored");
         assert_fails(tool(node, "doctor"), "cannot be restored");
 
@@ -189,7 +190,7 @@ fn a_failed_request_does_not_hide_that_all_points_were_deleted() {
     std::os::unix::fs::symlink(&marker, &marker).unwrap();
     node.restart();
     eventually("the point fails", || {
-        tool(node, "backup now").is_err_and(|said| said.contains("has-points"))
+        tool(node, "backup now").is_err_and(|output| output.contains("has-points"))
     });
 
     fs::remove_file(&marker).unwrap();
@@ -307,10 +308,10 @@ fn a_point_that_is_lost_between_others_costs_no_other() {
     point(node);
     fs::remove_file(bucket.path().join(format!("vltava/backup/points/{lost:020}"))).unwrap();
 
-    let doctor = tool(node, "doctor").unwrap_or_else(|said| said);
-    for said in [tool(node, "backup status").unwrap(), doctor] {
-        assert!(said.contains(&format!("before their time: {lost}. ")), "{said}");
-        assert!(!said.contains("backup expire"), "{said}");
+    let doctor = tool(node, "doctor").unwrap_or_else(|output| output);
+    for output in [tool(node, "backup status").unwrap(), doctor] {
+        assert!(output.contains(&format!("before their time: {lost}. ")), "{output}");
+        assert!(!output.contains("backup expire"), "{output}");
     }
     restore(node, &format!("verify --point {first}")).unwrap();
 }

@@ -44,8 +44,8 @@ fn all_returns_on_every_replica_and_the_new_cluster_goes_on_with_the_points() {
     drop(old);
 
     let mut new = Cluster::of(3, &(bucket.settings() + POINTS));
-    let said = run(new.node(1), "").unwrap();
-    assert!(said.contains("exact") && said.contains("now owns the bucket"), "{said}");
+    let output = run(new.node(1), "").unwrap();
+    assert!(output.contains("exact") && output.contains("now owns the bucket"), "{output}");
     assert_fails(run(new.node(1), ""), "already uses");
     let node = new.node(1);
     assert!(tool(node, "configs --describe --topic t").unwrap().contains("=123456"));
@@ -106,9 +106,9 @@ fn a_restore_goes_on_without_a_corrupt_piece_only_if_the_operator_says_so() {
     let new = Cluster::of(1, &(bucket.settings() + POINTS));
 
     assert_fails(run(new.node(1), ""), "--accept missing-records");
-    let said = run(new.node(1), " --ignore-problems").unwrap();
-    assert!(said.contains("Warning: ignoring a problem (missing-records)"), "{said}");
-    assert!(said.contains("records may be missing"), "{said}");
+    let output = run(new.node(1), " --ignore-problems").unwrap();
+    assert!(output.contains("Warning: ignoring a problem (missing-records)"), "{output}");
+    assert!(output.contains("records may be missing"), "{output}");
     assert_eq!(offsets_of(&new, "t"), [all(0..10), all(20..30)].concat());
 }
 
@@ -157,7 +157,7 @@ fn a_rejected_restore_can_be_repeated_although_the_old_cluster_got_new_producers
     let mut producer = old.node(1).client();
     let producer: BaseProducer = producer.set("enable.idempotence", "true").create().unwrap();
     producer.send(BaseRecord::<(), _>::to("t").payload("new")).unwrap();
-    producer.flush(crate::harness::PATIENCE).unwrap();
+    producer.flush(crate::harness::WAIT_TIMEOUT).unwrap();
     point(old.node(1));
     old.node_mut(1).stop();
 
@@ -186,8 +186,9 @@ fn a_broker_without_access_to_the_bucket_stops_neither_points_nor_heartbeats() {
 
     fs::remove_file(link).unwrap();
     write(node, 0..10);
-    let holds = |said: String| said.lines().any(|l| l.starts_with("t-0 ") && l.contains(" 10 "));
-    eventually("a point has them", || holds(plan(node).unwrap_or_else(|said| said)));
+    let holds =
+        |output: String| output.lines().any(|l| l.starts_with("t-0 ") && l.contains(" 10 "));
+    eventually("a point has them", || holds(plan(node).unwrap_or_else(|output| output)));
     let new = Cluster::of(1, &(bucket.settings() + POINTS));
     assert_fails(run(new.node(1), " --ignore-problems --max-replication-factor 1"), "is running");
 }
@@ -274,13 +275,13 @@ fn a_copy_of_a_validated_topic_names_the_alias_for_its_schemas() {
     assert_eq!(alter(node, &[("confluent.value.schema.validation", "true")]), None);
     point(node);
 
-    for said in [restore(node, "plan --topic t --as u"), run(node, " --topic t --as u")] {
-        let said = said.unwrap();
-        assert!(said.contains(r#"PUT /config/u-value with {"alias": "t-value"}"#), "{said}");
+    for output in [restore(node, "plan --topic t --as u"), run(node, " --topic t --as u")] {
+        let output = output.unwrap();
+        assert!(output.contains(r#"PUT /config/u-value with {"alias": "t-value"}"#), "{output}");
     }
     for flags in ["--as t".to_owned(), format!("--as u --point {unvalidated}")] {
-        let said = restore(node, &format!("plan --topic t {flags}")).unwrap();
-        assert!(!said.contains("PUT /config"), "{said}");
+        let output = restore(node, &format!("plan --topic t {flags}")).unwrap();
+        assert!(!output.contains("PUT /config"), "{output}");
     }
 }
 
@@ -327,11 +328,11 @@ fn a_topic_takes_no_record_that_an_abort_would_remove() {
     assert_fails(run(node, " --topic t --as x"), "x-1");
     let produce = || {
         let request = requests::produce("x", &Batch::of(1, 10, -1), None);
-        node.ask(&request, 9).responses.remove(0).partition_responses.remove(0)
+        node.call(&request, 9).responses.remove(0).partition_responses.remove(0)
     };
 
     let end = || tool(node, "get-offsets --topic-partitions x:0");
-    eventually("x-0 is loaded", || end().is_ok_and(|said| said.contains("x:0:10")));
+    eventually("x-0 is loaded", || end().is_ok_and(|output| output.contains("x:0:10")));
     let rejected = produce();
     assert_eq!(rejected.error_code, ErrorCode::LeaderNotAvailable);
     assert!(rejected.error_message.unwrap().contains("is being restored"));

@@ -58,7 +58,7 @@ fn a_tiered_topic_of_five_times_the_disks_is_restored_beside_a_producer() {
     while !restoring.is_finished() {
         let batch =
             Batch { values: vec![value(produced)], timestamp: now_ms(), ..Batch::default() };
-        let response = node.ask(&requests::produce("live", &batch, None), 9);
+        let response = node.call(&requests::produce("live", &batch, None), 9);
         assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
         assert!(free_mib() >= 2, "a disk is nearly full");
         produced += 1;
@@ -103,12 +103,12 @@ fn a_restore_that_does_not_fit_is_rejected_or_pauses_on_each_replica() {
         node.partition("x", 0).is_some_and(|p| p.isr_nodes == [leader])
     });
     let pause = format!("x-0 is paused on broker {follower}");
-    eventually(&pause, || tool(node, "backup status").is_err_and(|said| said.contains(&pause)));
+    eventually(&pause, || tool(node, "backup status").is_err_and(|output| output.contains(&pause)));
     write(node, 3000..3010);
     // The leader has downloaded the 2.9 MiB twice, as its first append was rejected.
     assert_eq!(restoring.await_copied_mib(), 2);
     assert!(restoring.is_running());
-    assert!(cluster.nodes.iter().all(|node| node.said("No space left").is_empty()));
+    assert!(cluster.nodes.iter().all(|node| node.log_lines("No space left").is_empty()));
 
     fs::remove_file(filler(follower)).unwrap();
     restoring.end().unwrap();
@@ -128,8 +128,8 @@ fn a_plan_states_the_disk_space_that_the_restore_needs() {
         ("plan", "needs 6 MiB of disk space for all replicas, and 3 MiB on one disk"),
         ("plan --topic t --as x --tiered", "needs 0 MiB"),
     ] {
-        let said = restore(node, words).unwrap();
-        assert!(said.contains(needs), "{words}: {said}");
+        let output = restore(node, words).unwrap();
+        assert!(output.contains(needs), "{words}: {output}");
     }
 }
 

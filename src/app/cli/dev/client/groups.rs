@@ -208,7 +208,7 @@ impl Client {
         for group in self.admin.groups(&[], &[]).await?.complete()? {
             let id = group.group_id;
             let request = DeleteGroupsRequest { groups_names: vec![id.clone()] };
-            let response = self.admin.ask_coordinator(KeyType::Group, &id, &request, |response| {
+            let response = self.admin.call_coordinator(KeyType::Group, &id, &request, |response| {
                 response.results.first().map_or(ErrorCode::None, |result| result.error_code)
             });
 
@@ -229,7 +229,7 @@ impl Client {
 
         self.awaited = "the transaction coordinators".to_owned();
         loop {
-            let lists = self.admin.ask_coordinators(&list).await?.complete()?;
+            let lists = self.admin.call_coordinators(&list).await?.complete()?;
             let mut all = lists.into_values().flat_map(|list| list.transaction_states);
             let Some(transaction) = all.next() else { return Ok(()) };
 
@@ -246,7 +246,7 @@ impl Client {
                 ..Default::default()
             };
             let response =
-                self.admin.ask_coordinator(KeyType::Transaction, &id, &fence, |r| r.error_code);
+                self.admin.call_coordinator(KeyType::Transaction, &id, &fence, |r| r.error_code);
             AdminError::check(response.await?.error_code, None)?;
         }
     }
@@ -303,7 +303,7 @@ async fn subscribed_topics(
     let ids = vec![id.to_owned()];
     if is_classic {
         let request = DescribeGroupsRequest { groups: ids, ..Default::default() };
-        let response = admin.ask_coordinator(KeyType::Group, id, &request, |response| {
+        let response = admin.call_coordinator(KeyType::Group, id, &request, |response| {
             response.groups.first().map_or(ErrorCode::None, |group| group.error_code)
         });
         let members = response.await?.groups.into_iter().flat_map(|group| group.members);
@@ -311,7 +311,7 @@ async fn subscribed_topics(
     }
 
     let request = ConsumerGroupDescribeRequest { group_ids: ids, ..Default::default() };
-    let response = admin.ask_coordinator(KeyType::Group, id, &request, |response| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |response| {
         response.groups.first().map_or(ErrorCode::None, |group| group.error_code)
     });
     let members = response.await?.groups.into_iter().flat_map(|group| group.members);
@@ -331,7 +331,7 @@ fn classic_topics(subscription: &Bytes) -> Vec<String> {
 async fn describe_streams_group(admin: &mut Admin, id: &str) -> Result<Group, AdminError> {
     let request =
         StreamsGroupDescribeRequest { group_ids: vec![id.to_owned()], ..Default::default() };
-    let response = admin.ask_coordinator(KeyType::Group, id, &request, |response| {
+    let response = admin.call_coordinator(KeyType::Group, id, &request, |response| {
         response.groups.first().map_or(ErrorCode::None, |group| group.error_code)
     });
     let group = response.await?.groups.into_iter().next().unwrap_or_default();

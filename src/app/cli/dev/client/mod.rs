@@ -1,4 +1,4 @@
-//! What `dev` asks its running brokers. A test's client may turn to any of them, so a change counts
+//! Requests from `dev` to its running brokers. A test's client may use any, so a change counts
 //! only when each of them reports it.
 
 mod configs;
@@ -38,14 +38,14 @@ const CREATE_TIMEOUT_MS: i32 = 20_000;
 pub(super) struct Client {
     /// By id; never empty.
     brokers: BTreeMap<i32, Admin>,
-    /// For the requests to leaders and coordinators, which turn a client to other brokers.
+    /// For the requests to leaders and coordinators, which redirect a client to other brokers.
     admin: Admin,
     /// The nodes that are paused or stopped.
     down: BTreeSet<i32>,
     /// What it waits for now, for the error after a timeout.
     pub(super) awaited: String,
     /// The node whose response is due, and since when.
-    asked: Option<(i32, Instant)>,
+    in_flight: Option<(i32, Instant)>,
 }
 
 impl Client {
@@ -57,12 +57,12 @@ impl Client {
         let first = brokers.values().next().ok_or("no node is running: restart or resume one")?;
         let admin = first.with_properties(first.properties().clone()).silent();
         let down = nodes.iter().filter(|node| !node.is_running()).map(Node::id).collect();
-        Ok(Self { brokers, admin, down, awaited: String::new(), asked: None })
+        Ok(Self { brokers, admin, down, awaited: String::new(), in_flight: None })
     }
 
     /// What it was waiting for when its time ran out.
     pub(super) fn describe_wait(&self) -> String {
-        match self.asked {
+        match self.in_flight {
             Some((id, since)) if since.elapsed() > SILENCE => format!("node {id} to respond"),
             _ => self.awaited.clone(),
         }
@@ -79,9 +79,9 @@ impl Client {
     ) -> Result<Vec<MetadataResponse>, String> {
         let mut views = Vec::new();
         for (id, admin) in &mut self.brokers {
-            self.asked = Some((*id, Instant::now()));
+            self.in_flight = Some((*id, Instant::now()));
             views.push(admin.metadata(topics).await.map_err(|e| format!("node {id}: {e}"))?);
-            self.asked = None;
+            self.in_flight = None;
         }
         Ok(views)
     }
@@ -223,7 +223,7 @@ impl Client {
         let failed = |e: AdminError| format!("cannot create topic {name}: {e}");
         let admin = self.brokers.values_mut().next().ok_or("no node is running")?;
         let response = admin
-            .ask(&request, |response| {
+            .call(&request, |response| {
                 response.topics.first().map_or(ErrorCode::None, |topic| topic.error_code)
             })
             .await

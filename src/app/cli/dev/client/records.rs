@@ -98,7 +98,7 @@ impl Client {
     ) -> Result<Offsets, AdminError> {
         let topics: BTreeSet<_> = partitions.iter().map(|partition| &partition.topic).collect();
         self.awaited = format!("a running leader for each partition of {topics:?}");
-        let ends = found(self.admin.ask_leaders(partitions, list_log_ends, listed).await?)?;
+        let ends = found(self.admin.call_leaders(partitions, list_log_ends, listed).await?)?;
 
         loop {
             let marks = found(self.admin.offsets(partitions, LATEST).await?)?;
@@ -125,7 +125,7 @@ impl Client {
     }
 
     /// What a consumer has yet to get in `range`. Many never commit past the markers and the aborted
-    /// records at the end of a log, so offsets alone do not tell.
+    /// records at the end of a log, so offsets alone are not enough.
     pub(super) async fn find_unread(
         &mut self,
         partition: &TopicPartition,
@@ -174,8 +174,8 @@ impl Client {
                 let mut admin = self.admin.manager().silent();
                 async move { partitions::delete_records(&mut admin, share).await }
             });
-            let answers = try_join_all(deletions).await?.into_iter().flatten();
-            let mut failures = answers.filter_map(|(at, done)| Some((at, done.err()?)));
+            let responses = try_join_all(deletions).await?.into_iter().flatten();
+            let mut failures = responses.filter_map(|(at, done)| Some((at, done.err()?)));
             let Some((partition, error)) = failures.next() else { return Ok(()) };
 
             // A broker may report a new cleanup.policy before its logs have it.
@@ -257,7 +257,7 @@ async fn fetch(
     let request =
         FetchRequest { isolation_level: READ_COMMITTED, topics: vec![topic], ..Default::default() };
 
-    let response = broker.ask(&request, |response| response.error_code).await?;
+    let response = broker.call(&request, |response| response.error_code).await?;
     let mut all = response.responses.into_iter().flat_map(|topic| topic.partitions);
     let Some(data) = all.find(|data| data.error_code == ErrorCode::None) else { return Ok(None) };
 

@@ -78,7 +78,7 @@ impl Cluster {
 
         let id = self.id.clone();
         let configs: Vec<_> = self.nodes.iter().map(|node| node.config.clone()).collect();
-        self.ask(START_TIMEOUT, async |client| {
+        self.call(START_TIMEOUT, async |client| {
             client.await_brokers(&id).await?;
             client.awaited = "vltava.apply.dir to be applied".to_owned();
             while configs.iter().any(Unapplied::exists) {
@@ -91,7 +91,7 @@ impl Cluster {
 
     /// Lets a test inject a fault at once, and makes its first group as quick to join as later ones.
     pub(super) async fn prepare_for_tests(&mut self) -> Result<(), String> {
-        self.ask(START_TIMEOUT, async |client| {
+        self.call(START_TIMEOUT, async |client| {
             client.await_in_sync().await?;
             client.await_group_coordinator().await
         })
@@ -130,11 +130,11 @@ impl Cluster {
         // The last of a key counts.
         let wanted = pairs.iter().filter_map(|pair| pair.split_once('='));
         let wanted = wanted.map(|(key, value)| (key.trim(), value.trim())).collect();
-        self.ask(REQUEST_TIMEOUT, async |client| client.check_configs(&wanted).await).await
+        self.call(REQUEST_TIMEOUT, async |client| client.check_configs(&wanted).await).await
     }
 
     pub(super) async fn ensure_topic(&mut self, name: &str) -> Result<(), String> {
-        self.ask(REQUEST_TIMEOUT, async |client| client.ensure_topic(name).await).await
+        self.call(REQUEST_TIMEOUT, async |client| client.ensure_topic(name).await).await
     }
 
     pub(super) async fn stop(&mut self, id: i32) -> Result<(), String> {
@@ -196,13 +196,13 @@ impl Cluster {
         if !self.has_quorum() {
             return Err(format!("cannot create topic {}: {NO_QUORUM}", topic.name));
         }
-        self.ask(REQUEST_TIMEOUT, async |client| client.create_topic(topic).await).await
+        self.call(REQUEST_TIMEOUT, async |client| client.create_topic(topic).await).await
     }
 
     /// Returns the number of the node.
     pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
         let can_elect = self.has_quorum();
-        let asked = self.ask(REQUEST_TIMEOUT, async |client| {
+        let result = self.call(REQUEST_TIMEOUT, async |client| {
             let leader = client.leader(topic, partition, can_elect);
             if can_elect {
                 return leader.await;
@@ -212,7 +212,7 @@ impl Cluster {
                 || Err(format!("the leader of {topic}-{partition} is unknown: {NO_QUORUM}"));
             timeout(SILENCE, leader).await.unwrap_or_else(|_| unknown())
         });
-        let id = asked.await?;
+        let id = result.await?;
         Ok(self.node(id)?.number)
     }
 
@@ -292,7 +292,7 @@ impl Cluster {
         let is_controlled = self.is_controlled;
         let mut command = self.node(id)?.command(is_controlled).map_err(failed)?;
 
-        let process = self.directory.janitor.spawn(&mut command).map_err(failed)?;
+        let process = self.directory.reaper.spawn(&mut command).map_err(failed)?;
         self.offer(id)?.adopt(process);
         Ok(())
     }
@@ -309,7 +309,7 @@ impl Cluster {
             return Ok(());
         }
         let id = self.id.clone();
-        self.ask(START_TIMEOUT, async |client| {
+        self.call(START_TIMEOUT, async |client| {
             client.await_brokers(&id).await?;
             client.await_in_sync().await
         })
@@ -317,20 +317,20 @@ impl Cluster {
     }
 
     /// For what only a failure of the cluster keeps waiting, so a timeout comes with the logs.
-    async fn ask<T>(
+    async fn call<T>(
         &mut self,
         limit: Duration,
-        question: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
+        query: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
     ) -> Result<T, String> {
-        let outcome = self.within(limit, question).await;
+        let outcome = self.within(limit, query).await;
         outcome.unwrap_or_else(|TimedOut(why)| Err(format!("{why}\n{}", self.logs())))
     }
 
-    /// Runs `question` with a client of the running nodes, until `limit` or until one of them exits.
+    /// Runs `query` with a client of the running nodes, until `limit` or until one of them exits.
     async fn within<T>(
         &mut self,
         limit: Duration,
-        question: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
+        query: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
     ) -> Result<Result<T, String>, TimedOut> {
         let mut client = match Client::new(&self.nodes) {
             Ok(client) => client,
@@ -345,11 +345,11 @@ impl Cluster {
             }
         };
 
-        let answer = tokio::select! {
-            answer = timeout(limit, Box::pin(question(&mut client))) => answer,
+        let response = tokio::select! {
+            response = timeout(limit, Box::pin(query(&mut client))) => response,
             why = first_exit => return Ok(Err(why)),
         };
-        answer.map_err(|_| {
+        response.map_err(|_| {
             let seconds = limit.as_secs_f64();
             let awaited = client.describe_wait();
             let down = self.nodes.iter().filter(|node| !node.is_running());

@@ -86,7 +86,7 @@ macro_rules! apis {
                     return Box::pin(self.intercept(&header, request, bytes.clone())).await;
                 })*
 
-                let response = self.ask(bytes).await?;
+                let response = self.call(bytes).await?;
                 if header.api() == Some(ApiKey::Metadata) {
                     self.learn_topics(decode(&response, &header)?);
                 }
@@ -142,7 +142,7 @@ impl Upstream {
             }
             Action::LoseResponse => {
                 // An error such as that of a coordinator that still loads must not use the rule up.
-                let response = self.ask(&bytes).await;
+                let response = self.call(&bytes).await;
                 let decoded = response.as_ref().ok().and_then(|bytes| decode(bytes, header).ok());
                 let took_effect = decoded.is_some_and(|body| R::took_effect(&body, &selected));
                 match faults.rules().settle(&claim, took_effect) {
@@ -191,12 +191,12 @@ impl Upstream {
 
     async fn forward(&mut self, request: &Bytes, has_response: bool) -> io::Result<Outcome> {
         match has_response {
-            true => self.ask(request).await.map(Outcome::Response),
+            true => self.call(request).await.map(Outcome::Response),
             false => write_frame(&mut self.node, request).await.map(|()| Outcome::Nothing),
         }
     }
 
-    async fn ask(&mut self, request: &Bytes) -> io::Result<Bytes> {
+    async fn call(&mut self, request: &Bytes) -> io::Result<Bytes> {
         write_frame(&mut self.node, request).await?;
         read_frame(&mut self.node, usize::MAX).await
     }

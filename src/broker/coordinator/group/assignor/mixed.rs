@@ -109,7 +109,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Moves partitions of one topic; tells whether it moved any.
+    /// Moves partitions of one topic; returns whether it moved any.
     fn balance_topic(&mut self, topic: Uuid) -> bool {
         let Some(readers) = self.readers.get(&topic) else { return false };
         let mut balancer = Balancer::new(readers, &self.sizes);
@@ -162,7 +162,7 @@ impl<'a> Builder<'a> {
 /// (`MemberAssignmentBalancer`). Members between the two ranges are as they were.
 struct Balancer {
     sorted: Vec<usize>,
-    /// End of those with the least, and the partitions they had before this turn.
+    /// End of those with the least, and the partitions they had before this round.
     least_end: usize,
     least_count: i64,
     next_least: usize,

@@ -26,7 +26,7 @@ use crate::{
 pub enum Subscriptions {
     /// They do.
     Same,
-    /// They do not, or it cannot be told cheaply.
+    /// They do not, or it is costly to determine.
     Mixed,
 }
 
@@ -56,7 +56,7 @@ pub struct Spec {
 
 /// A target: what each member of the spec shall have, in the same order. What stays as it was is
 /// shared with the spec.
-pub type Target = Vec<Arc<Partitions>>;
+pub(crate) type Target = Vec<Arc<Partitions>>;
 
 /// An assignor of the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

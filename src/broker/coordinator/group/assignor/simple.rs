@@ -146,7 +146,7 @@ impl Balance {
         }
     }
 
-    /// Gives partitions to members in turn. A partition that all members with room have already is
+    /// Gives partitions to members in turn. A partition that all members with capacity have is
     /// left with fewer readers.
     fn fill(&mut self) {
         let room = (0..self.held.len()).filter(|i| self.held[*i].len() < self.quota(*i));
@@ -220,9 +220,9 @@ mod tests {
         for members in (2..=20).chain((1..20).rev()) {
             let before = target.clone();
             target = next(&target, members, &counts);
-            let got = sizes(&target);
-            let (least, most) = (got.iter().min().unwrap(), got.iter().max().unwrap());
-            assert!(most - least <= 1, "{members}: {got:?}");
+            let actual = sizes(&target);
+            let (least, most) = (actual.iter().min().unwrap(), actual.iter().max().unwrap());
+            assert!(most - least <= 1, "{members}: {actual:?}");
             let mut readers: BTreeMap<_, usize> = BTreeMap::new();
             for share in &target {
                 for (t, ps) in &**share {

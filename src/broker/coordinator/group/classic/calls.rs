@@ -1,4 +1,4 @@
-//! What members of classic groups ask and are answered. Synchronous.
+//! Calls and replies of classic groups. Synchronous.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub struct Protocol {
 pub struct JoinCall {
     /// Not empty.
     pub group: Arc<str>,
-    /// The client that asks.
+    /// The requesting client.
     pub client: Client,
     /// Empty for a member that has no id yet.
     pub member_id: Arc<str>,
@@ -36,7 +36,7 @@ pub struct JoinCall {
     pub rebalance_timeout_ms: i32,
     /// From version 4 a dynamic member must come back with the id it is given (KIP-394).
     pub must_know_id: bool,
-    /// From version 9 a returning leader can be told to skip the assignment (KIP-814).
+    /// From version 9 a returning leader can be instructed to skip the assignment (KIP-814).
     pub can_skip_assignment: bool,
     /// Random bytes for the new member's id; a machine draws none itself.
     pub unique: [u8; 16],
@@ -47,7 +47,7 @@ pub struct JoinCall {
 pub struct SyncCall {
     /// Not empty.
     pub group: Arc<str>,
-    /// Of the join that the caller was answered with.
+    /// Of the join whose reply the caller received.
     pub generation: i32,
     /// The caller.
     pub member_id: Arc<str>,
@@ -92,7 +92,7 @@ pub struct Leaving {
     pub instance_id: Option<Arc<str>>,
 }
 
-/// The answer to JoinGroup.
+/// The reply to JoinGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinReply {
     /// `None` if the caller is in.
@@ -105,7 +105,7 @@ pub struct JoinReply {
     pub protocol: Option<Arc<str>>,
     /// Member id of the leader; empty with an error.
     pub leader: Arc<str>,
-    /// The leader shall not assign anew (KIP-814).
+    /// The leader shall not reassign (KIP-814).
     pub skip_assignment: bool,
     /// The caller's id.
     pub member_id: Arc<str>,
@@ -114,7 +114,7 @@ pub struct JoinReply {
 }
 
 impl JoinReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub fn error(member_id: impl Into<Arc<str>>, error: ErrorCode) -> Self {
         Self {
@@ -141,7 +141,7 @@ pub struct JoinedMember {
     pub metadata: Bytes,
 }
 
-/// The answer to SyncGroup.
+/// The reply to SyncGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncReply {
     /// `None` if the assignment is valid.
@@ -155,14 +155,14 @@ pub struct SyncReply {
 }
 
 impl SyncReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode) -> Self {
         Self { error, protocol_type: None, protocol: None, assignment: Bytes::new() }
     }
 }
 
-/// The answer to LeaveGroup.
+/// The reply to LeaveGroup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaveReply {
     /// Of the request as a whole.
@@ -172,7 +172,7 @@ pub struct LeaveReply {
 }
 
 impl LeaveReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode) -> Self {
         Self { error, members: Vec::new() }

@@ -18,8 +18,8 @@ use crate::{
     coordinator::{
         group::{
             calls::{ListedGroup, Reply},
+            context::GroupContext,
             records::{GroupMetadata, Record, subscribed_topics},
-            turn::Turn,
         },
         runtime::calls::Token,
     },
@@ -89,11 +89,11 @@ pub(crate) struct ClassicGroup {
     pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Ids handed out that have not come back yet, and when each is forgotten.
     pub(crate) pending_joins: BTreeMap<Arc<str>, Mono>,
-    /// Members that were answered their JoinGroup and owe a SyncGroup.
+    /// Members that got their JoinGroup reply and owe a SyncGroup.
     pub(super) pending_syncs: BTreeSet<Arc<str>>,
     /// A member came during the first rebalance: wait for more.
     pub(super) new_member_added: bool,
-    /// Topics that consumers of the current generation read; `None` if that cannot be told.
+    /// Topics that consumers of the current generation read; `None` if unknown.
     pub(crate) subscribed: Option<BTreeSet<Arc<str>>>,
     pub(super) join_timer: Option<JoinTimer>,
     /// When members that owe a SyncGroup are removed.
@@ -193,7 +193,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER)
     }
 
-    /// Whether members read `topic`, as far as can be told: consumers with unreadable subscriptions
+    /// Whether members read `topic`, as far as is known: consumers with unreadable subscriptions
     /// count as reading all.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         self.subscribed.as_ref().map_or_else(|| self.is_of_consumers(), |t| t.contains(topic))
@@ -290,10 +290,10 @@ impl ClassicGroup {
         instance_id: &Arc<str>,
         old_id: &str,
         new_id: &Arc<str>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
-        self.reply_join(old_id, JoinReply::error(old_id, ErrorCode::FencedInstanceId), turn);
-        self.reply_sync(old_id, SyncReply::error(ErrorCode::FencedInstanceId), turn);
+        self.reply_join(old_id, JoinReply::error(old_id, ErrorCode::FencedInstanceId), ctx);
+        self.reply_sync(old_id, SyncReply::error(ErrorCode::FencedInstanceId), ctx);
         let led = self.is_leader(old_id);
         self.change(old_id, |m| {
             m.id = new_id.clone();
@@ -333,39 +333,44 @@ impl ClassicGroup {
     // Parked requests.
 
     /// Parks a JoinGroup. One that is parked already comes from a connection that was given up.
-    pub(super) fn park_join(&mut self, member_id: &str, token: Token, turn: &mut Turn<'_>) {
+    pub(super) fn park_join(&mut self, member_id: &str, token: Token, ctx: &mut GroupContext<'_>) {
         let again = JoinReply::error(member_id, ErrorCode::RebalanceInProgress);
-        self.reply_join(member_id, again, turn);
+        self.reply_join(member_id, again, ctx);
         self.change(member_id, |m| m.joining = Some(token));
     }
 
-    /// Answers a member's parked JoinGroup, if there is one.
-    pub(super) fn reply_join(&mut self, member_id: &str, reply: JoinReply, turn: &mut Turn<'_>) {
+    /// Completes a member's parked JoinGroup, if there is one.
+    pub(super) fn reply_join(
+        &mut self,
+        member_id: &str,
+        reply: JoinReply,
+        ctx: &mut GroupContext<'_>,
+    ) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         if let Some(token) = member.joining.take() {
             self.joining -= 1;
-            turn.reply(token, Reply::Join(reply));
+            ctx.reply(token, Reply::Join(reply));
         }
     }
 
-    /// Answers a member's parked SyncGroup, if there is one; tells whether there was.
+    /// Completes a member's parked SyncGroup, if there is one; returns whether there was.
     pub(super) fn reply_sync(
         &mut self,
         member_id: &str,
         reply: SyncReply,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> bool {
         let token = self.members.get_mut(member_id).and_then(|m| m.syncing.take());
         if let Some(token) = token {
-            turn.reply(token, Reply::Sync(reply));
+            ctx.reply(token, Reply::Sync(reply));
         }
         token.is_some()
     }
 
-    /// Takes a member away and answers what it has parked.
-    pub(crate) fn dismiss(&mut self, member_id: &str, turn: &mut Turn<'_>) {
-        self.reply_join(member_id, JoinReply::error("", ErrorCode::UnknownMemberId), turn);
-        self.reply_sync(member_id, SyncReply::error(ErrorCode::UnknownMemberId), turn);
+    /// Removes a member and completes its parked calls.
+    pub(crate) fn dismiss(&mut self, member_id: &str, ctx: &mut GroupContext<'_>) {
+        self.reply_join(member_id, JoinReply::error("", ErrorCode::UnknownMemberId), ctx);
+        self.reply_sync(member_id, SyncReply::error(ErrorCode::UnknownMemberId), ctx);
         self.remove(member_id);
     }
 
@@ -439,7 +444,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Starts a member's session anew.
+    /// Restarts a member's session.
     pub(crate) fn renew_session(&mut self, member_id: &str, now: Now) {
         if let Some(ms) = self.members.get(member_id).map(|m| m.session_timeout_ms) {
             self.set_session(member_id, ms, now);
@@ -477,12 +482,12 @@ impl ClassicGroup {
         }
     }
 
-    /// Answers everything that is parked with `error`: the group leaves this broker.
-    pub(crate) fn unload(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+    /// Fails all parked calls with `error`: the group leaves this broker.
+    pub(crate) fn unload(&mut self, error: ErrorCode, ctx: &mut GroupContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
-            self.reply_join(&id, JoinReply::error(id.clone(), error), turn);
-            self.reply_sync(&id, SyncReply::error(error), turn);
+            self.reply_join(&id, JoinReply::error(id.clone(), error), ctx);
+            self.reply_sync(&id, SyncReply::error(error), ctx);
         }
     }
 }

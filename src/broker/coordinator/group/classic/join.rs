@@ -18,7 +18,7 @@ use crate::{
         group::{
             calls::{Effect, Reply},
             consumer::calls::Rebalance,
-            turn::{Replaced, Then, Turn},
+            context::{AfterAppend, GroupContext, Replaced},
         },
         runtime::calls::Token,
     },
@@ -47,22 +47,22 @@ pub(super) struct InitialDelay {
 
 impl ClassicGroup {
     /// JoinGroup, for a group that exists.
-    pub(crate) fn join(&mut self, token: Token, call: &JoinCall, turn: &mut Turn<'_>) {
-        if !self.has_room_for(&call.member_id, turn.settings.max_size) {
+    pub(crate) fn join(&mut self, token: Token, call: &JoinCall, ctx: &mut GroupContext<'_>) {
+        if !self.has_room_for(&call.member_id, ctx.settings.max_size) {
             self.remove(&call.member_id);
-            refuse(token, "", ErrorCode::GroupMaxSizeReached, turn);
+            refuse(token, "", ErrorCode::GroupMaxSizeReached, ctx);
         } else if !self.supports(&call.protocol_type, &call.protocols) {
-            refuse(token, &call.member_id, ErrorCode::InconsistentGroupProtocol, turn);
+            refuse(token, &call.member_id, ErrorCode::InconsistentGroupProtocol, ctx);
         } else if call.member_id.is_empty() {
-            self.join_new(token, call, turn);
+            self.join_new(token, call, ctx);
         } else if self.pending_joins.contains_key(&call.member_id) {
             if call.instance_id.is_some() {
                 // Ids are handed out to dynamic members only.
-                return refuse(token, &call.member_id, ErrorCode::UnknownMemberId, turn);
+                return refuse(token, &call.member_id, ErrorCode::UnknownMemberId, ctx);
             }
-            self.admit(token, call.member_id.clone(), call, turn);
+            self.admit(token, call.member_id.clone(), call, ctx);
         } else {
-            self.join_known(token, call, turn);
+            self.join_known(token, call, ctx);
         }
     }
 
@@ -79,25 +79,25 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, token: Token, call: &JoinCall, turn: &mut Turn<'_>) {
+    fn join_new(&mut self, token: Token, call: &JoinCall, ctx: &mut GroupContext<'_>) {
         let id = new_member_id(call);
         if let Some(instance) = &call.instance_id {
             return match self.static_members.get(instance).cloned() {
-                Some(old) => self.rejoin_static(token, instance, &old, &id, call, turn),
-                None => self.admit(token, id, call, turn),
+                Some(old) => self.rejoin_static(token, instance, &old, &id, call, ctx),
+                None => self.admit(token, id, call, ctx),
             };
         }
         if !call.must_know_id {
-            return self.admit(token, id, call, turn);
+            return self.admit(token, id, call, ctx);
         }
-        let at = turn.now.mono.after_ms(i64::from(call.session_timeout_ms));
+        let at = ctx.now.mono.after_ms(i64::from(call.session_timeout_ms));
         self.pending_joins.insert(id.clone(), at);
         self.due(at);
-        refuse(token, &id, ErrorCode::MemberIdRequired, turn);
+        refuse(token, &id, ErrorCode::MemberIdRequired, ctx);
     }
 
     /// Adds a member and parks its request.
-    fn admit(&mut self, token: Token, id: Arc<str>, call: &JoinCall, turn: &mut Turn<'_>) {
+    fn admit(&mut self, token: Token, id: Arc<str>, call: &JoinCall, ctx: &mut GroupContext<'_>) {
         if self.state == GroupState::PreparingRebalance && self.previous == Some(GroupState::Empty)
         {
             self.new_member_added = true;
@@ -106,32 +106,32 @@ impl ClassicGroup {
             self.protocol_type = Some(call.protocol_type.clone());
         }
         self.insert(Member::joins(id.clone(), call));
-        self.park_join(&id, token, turn);
-        self.set_session(&id, NEW_MEMBER_JOIN_TIMEOUT_MS, turn.now);
-        self.rebalance_or_complete("a member joined", turn);
+        self.park_join(&id, token, ctx);
+        self.set_session(&id, NEW_MEMBER_JOIN_TIMEOUT_MS, ctx.now);
+        self.rebalance_or_complete("a member joined", ctx);
     }
 
-    fn join_known(&mut self, token: Token, call: &JoinCall, turn: &mut Turn<'_>) {
+    fn join_known(&mut self, token: Token, call: &JoinCall, ctx: &mut GroupContext<'_>) {
         let id = &call.member_id;
         if let Err(error) = self.check_member(id, call.instance_id.as_deref()) {
-            return refuse(token, id, error, turn);
+            return refuse(token, id, error, ctx);
         }
         let same = self.members.get(id).is_some_and(|m| m.offers(&call.protocols));
         let rejoin = match self.state {
             GroupState::PreparingRebalance => true,
-            // The answer was lost: the same one again.
+            // The reply was lost: the same one again.
             GroupState::CompletingRebalance => !same,
             // A leader rejoins when it wants a new assignment.
             GroupState::Stable => self.is_leader(id) || !same,
-            GroupState::Empty => return refuse(token, id, ErrorCode::UnknownMemberId, turn),
+            GroupState::Empty => return refuse(token, id, ErrorCode::UnknownMemberId, ctx),
         };
         if rejoin {
             self.change(id, |m| m.update(call));
-            self.park_join(id, token, turn);
-            self.rebalance_or_complete("a member asked for another assignment", turn);
+            self.park_join(id, token, ctx);
+            self.rebalance_or_complete("a member asked for another assignment", ctx);
         } else {
             let reply = self.joined_reply(id);
-            turn.reply(token, Reply::Join(reply));
+            ctx.reply(token, Reply::Join(reply));
         }
     }
 
@@ -143,14 +143,14 @@ impl ClassicGroup {
         old_id: &Arc<str>,
         new_id: &Arc<str>,
         call: &JoinCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let old_leader = self.leader.clone();
-        self.rename_static(instance_id, old_id, new_id, turn);
-        self.renew_session(new_id, turn.now);
+        self.rename_static(instance_id, old_id, new_id, ctx);
+        self.renew_session(new_id, ctx.now);
         let Some(old) = self.members.get(new_id).cloned() else { return };
         self.change(new_id, |m| m.update(call));
-        self.park_join(new_id, token, turn);
+        self.park_join(new_id, token, ctx);
         match self.state {
             GroupState::Stable if self.protocol == self.select_protocol() => {
                 // Nothing changes for the others: the new id is stored and the generation stays.
@@ -166,18 +166,18 @@ impl ClassicGroup {
                     old_rebalance_timeout_ms: old.rebalance_timeout_ms,
                     old_session_timeout_ms: old.session_timeout_ms,
                 };
-                turn.append(vec![self.to_record(None)], Then::Replaced(Box::new(replaced)));
+                ctx.append(vec![self.to_record(None)], AfterAppend::Replaced(Box::new(replaced)));
             }
             GroupState::Stable | GroupState::CompletingRebalance => {
-                self.prepare_rebalance("a static member came back", turn);
+                self.prepare_rebalance("a static member came back", ctx);
             }
-            GroupState::Empty | GroupState::PreparingRebalance => self.complete_if_all_joined(turn),
+            GroupState::Empty | GroupState::PreparingRebalance => self.complete_if_all_joined(ctx),
         }
     }
 
-    /// The new id of a static member is stored: its JoinGroup is answered with the generation that
-    /// runs. If a rebalance has begun meanwhile, that will answer it.
-    pub(crate) fn static_stored(&mut self, r: &Replaced, turn: &mut Turn<'_>) {
+    /// The new id of a static member is stored: its JoinGroup gets a reply with the current
+    /// generation. If a rebalance has begun meanwhile, that will complete it.
+    pub(crate) fn static_stored(&mut self, r: &Replaced, ctx: &mut GroupContext<'_>) {
         if self.state != GroupState::Stable || self.generation != r.generation {
             return;
         }
@@ -188,8 +188,8 @@ impl ClassicGroup {
             reply.members.clear();
             reply.leader = r.old_leader.clone().unwrap_or_default();
         }
-        self.reply_join(&r.new_id, reply, turn);
-        self.renew_session(&r.new_id, turn.now);
+        self.reply_join(&r.new_id, reply, ctx);
+        self.renew_session(&r.new_id, ctx.now);
     }
 
     /// The new id of a static member could not be stored: the old one is its id again.
@@ -197,30 +197,35 @@ impl ClassicGroup {
         &mut self,
         r: &Replaced,
         error: ErrorCode,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         if self.static_members.get(&r.instance_id) != Some(&r.new_id) {
             return;
         }
-        self.reply_join(&r.new_id, JoinReply::error("", error), turn);
+        self.reply_join(&r.new_id, JoinReply::error("", error), ctx);
         self.change(&r.new_id, |m| {
             m.protocols.clone_from(&r.old_protocols);
             m.rebalance_timeout_ms = r.old_rebalance_timeout_ms;
             m.session_timeout_ms = r.old_session_timeout_ms;
         });
-        self.rename_static(&r.instance_id, &r.new_id, &r.old_id, turn);
-        self.renew_session(&r.old_id, turn.now);
+        self.rename_static(&r.instance_id, &r.new_id, &r.old_id, ctx);
+        self.renew_session(&r.old_id, ctx.now);
     }
 
-    /// The record of a new group could not be stored: the member that made it is told so.
-    pub(crate) fn not_created(&mut self, token: Token, error: ErrorCode, turn: &mut Turn<'_>) {
+    /// The record of a new group could not be stored: the member that created it is notified.
+    pub(crate) fn not_created(
+        &mut self,
+        token: Token,
+        error: ErrorCode,
+        ctx: &mut GroupContext<'_>,
+    ) {
         let parked = self.members.values().find(|m| m.joining == Some(token));
         if let Some(id) = parked.map(|m| m.id.clone()) {
-            self.reply_join(&id, JoinReply::error("", error), turn);
+            self.reply_join(&id, JoinReply::error("", error), ctx);
         }
     }
 
-    /// The answer to a member of the generation that runs; the members for the leader alone.
+    /// The reply to a member of the current generation; the members for the leader alone.
     fn joined_reply(&self, member_id: &Arc<str>) -> JoinReply {
         let protocol = self.protocol.as_deref();
         let members = match self.is_leader(member_id) {
@@ -242,39 +247,39 @@ impl ClassicGroup {
     // The join phase.
 
     /// Begins a rebalance, or ends the one that runs if nobody is awaited any more.
-    pub(super) fn rebalance_or_complete(&mut self, why: &'static str, turn: &mut Turn<'_>) {
+    pub(super) fn rebalance_or_complete(&mut self, why: &'static str, ctx: &mut GroupContext<'_>) {
         if self.state == GroupState::PreparingRebalance {
-            self.complete_if_all_joined(turn);
+            self.complete_if_all_joined(ctx);
         } else {
-            self.prepare_rebalance(why, turn);
+            self.prepare_rebalance(why, ctx);
         }
     }
 
-    /// Begins a rebalance; `why` is told, and counted.
-    pub(crate) fn prepare_rebalance(&mut self, why: &'static str, turn: &mut Turn<'_>) {
+    /// Begins a rebalance; `why` is logged, and counted.
+    pub(crate) fn prepare_rebalance(&mut self, why: &'static str, ctx: &mut GroupContext<'_>) {
         *self.rebalances.entry(why).or_default() += 1;
-        turn.out.push(Effect::Rebalance(Rebalance {
+        ctx.out.push(Effect::Rebalance(Rebalance {
             group: self.id.clone(),
             epoch: self.generation.saturating_add(1),
-            at_ms: turn.now.wall_ms,
+            at_ms: ctx.now.wall_ms,
             member: None,
             why,
         }));
         if self.state == GroupState::CompletingRebalance {
-            self.drop_assignments(ErrorCode::RebalanceInProgress, turn);
+            self.drop_assignments(ErrorCode::RebalanceInProgress, ctx);
         }
         self.pending_syncs.clear();
         self.sync_at = None;
         let initial = self.is_empty();
-        self.enter(GroupState::PreparingRebalance, turn.now);
+        self.enter(GroupState::PreparingRebalance, ctx.now);
         if initial {
-            let step_ms = i64::from(turn.settings.initial_rebalance_delay_ms.max(0));
+            let step_ms = i64::from(ctx.settings.initial_rebalance_delay_ms.max(0));
             let remaining_ms = (self.rebalance_timeout_ms() - step_ms).max(0);
-            self.set_join_timer(step_ms, Some(InitialDelay { step_ms, remaining_ms }), turn.now);
+            self.set_join_timer(step_ms, Some(InitialDelay { step_ms, remaining_ms }), ctx.now);
         } else if self.all_joined() {
-            self.complete_join(turn);
+            self.complete_join(ctx);
         } else {
-            self.set_join_timer(self.rebalance_timeout_ms(), None, turn.now);
+            self.set_join_timer(self.rebalance_timeout_ms(), None, ctx.now);
         }
     }
 
@@ -285,34 +290,34 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase if all are in. A first rebalance ends by its timer only.
-    pub(super) fn complete_if_all_joined(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn complete_if_all_joined(&mut self, ctx: &mut GroupContext<'_>) {
         if self.state == GroupState::PreparingRebalance
             && self.previous != Some(GroupState::Empty)
             && self.all_joined()
         {
-            self.complete_join(turn);
+            self.complete_join(ctx);
         }
     }
 
     /// The join timer ran out.
-    pub(super) fn join_timed_out(&mut self, timer: JoinTimer, turn: &mut Turn<'_>) {
+    pub(super) fn join_timed_out(&mut self, timer: JoinTimer, ctx: &mut GroupContext<'_>) {
         match timer.initial {
             Some(d) if self.new_member_added && d.remaining_ms != 0 => {
                 self.new_member_added = false;
-                let step_ms = i64::from(turn.settings.initial_rebalance_delay_ms.max(0));
+                let step_ms = i64::from(ctx.settings.initial_rebalance_delay_ms.max(0));
                 let next = InitialDelay {
                     step_ms: step_ms.min(d.remaining_ms),
                     remaining_ms: (d.remaining_ms - d.step_ms).max(0),
                 };
-                self.set_join_timer(next.step_ms, Some(next), turn.now);
+                self.set_join_timer(next.step_ms, Some(next), ctx.now);
             }
-            _ => self.complete_join(turn),
+            _ => self.complete_join(ctx),
         }
     }
 
     /// Ends the join phase: whoever did not rejoin is out, static members excepted, and the next
     /// generation begins.
-    pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn complete_join(&mut self, ctx: &mut GroupContext<'_>) {
         self.join_timer = None;
         let missing = self.members.values().filter(|m| m.joining.is_none() && !m.is_static());
         let missing: Vec<_> = missing.map(|m| m.id.clone()).collect();
@@ -321,28 +326,28 @@ impl ClassicGroup {
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // Only static members are left and none came: give them the time again.
-            return self.set_join_timer(self.rebalance_timeout_ms(), None, turn.now);
+            return self.set_join_timer(self.rebalance_timeout_ms(), None, ctx.now);
         }
-        self.next_generation(turn.now);
+        self.next_generation(ctx.now);
         if self.is_empty() {
-            return turn.append(vec![self.to_record(None)], Then::Nothing);
+            return ctx.append(vec![self.to_record(None)], AfterAppend::Nothing);
         }
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let reply = self.joined_reply(&id);
-            self.reply_join(&id, reply, turn);
-            self.renew_session(&id, turn.now);
+            self.reply_join(&id, reply, ctx);
+            self.renew_session(&id, ctx.now);
             if let Some(member) = self.members.get_mut(&id) {
                 member.is_new = false;
             }
             self.pending_syncs.insert(id);
         }
-        let at = turn.now.mono.after_ms(self.rebalance_timeout_ms());
+        let at = ctx.now.mono.after_ms(self.rebalance_timeout_ms());
         self.sync_at = Some(at);
         self.due(at);
     }
 
-    /// Makes sure that the leader is one who rejoined; tells whether there is one.
+    /// Makes sure that the leader is one who rejoined; returns whether there is one.
     fn elect_joined_leader(&mut self) -> bool {
         let Some(leader) = &self.leader else { return false };
         if self.members.get(leader).is_some_and(|m| m.joining.is_some()) {
@@ -370,21 +375,21 @@ impl ClassicGroup {
     }
 
     /// Takes back what members were to get and fails their parked SyncGroups.
-    pub(super) fn drop_assignments(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+    pub(super) fn drop_assignments(&mut self, error: ErrorCode, ctx: &mut GroupContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             if let Some(member) = self.members.get_mut(&id) {
                 member.assignment.clear();
             }
-            if self.reply_sync(&id, SyncReply::error(error), turn) {
-                self.renew_session(&id, turn.now);
+            if self.reply_sync(&id, SyncReply::error(error), ctx) {
+                self.renew_session(&id, ctx.now);
             }
         }
     }
 }
 
-fn refuse(token: Token, member_id: &str, error: ErrorCode, turn: &mut Turn<'_>) {
-    turn.reply(token, Reply::Join(JoinReply::error(member_id, error)));
+fn refuse(token: Token, member_id: &str, error: ErrorCode, ctx: &mut GroupContext<'_>) {
+    ctx.reply(token, Reply::Join(JoinReply::error(member_id, error)));
 }
 
 /// `<client id>-<uuid>`, or `<instance id>-<uuid>` of a static member; the uuid as Java prints one.

@@ -1,4 +1,4 @@
-//! What consumers say and are told inside the classic protocol (`ConsumerProtocolSubscription`,
+//! What consumers send and receive inside the classic protocol (`ConsumerProtocolSubscription`,
 //! `ConsumerProtocolAssignment`, versions 0 to 3). A version from the future is read as the last
 //! one. Decoding is bounded by the bytes at hand. Synchronous.
 

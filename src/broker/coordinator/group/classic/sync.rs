@@ -13,9 +13,9 @@ use crate::{
         group::{
             calls::Reply,
             consumer::groups::Timer,
+            context::{AfterAppend, GroupContext},
             offsets::{calls::CommitCall, expiry::Owner},
             records::OffsetAndMetadata,
-            turn::{Then, Turn},
         },
         runtime::calls::Token,
     },
@@ -37,27 +37,27 @@ impl Owner for ClassicGroup {
 
 impl ClassicGroup {
     /// SyncGroup, for a group that exists.
-    pub(crate) fn sync(&mut self, token: Token, call: &SyncCall, turn: &mut Turn<'_>) {
+    pub(crate) fn sync(&mut self, token: Token, call: &SyncCall, ctx: &mut GroupContext<'_>) {
         let checked = self.check_sync(call);
         if let Err(error) = checked {
-            return turn.reply(token, Reply::Sync(SyncReply::error(error)));
+            return ctx.reply(token, Reply::Sync(SyncReply::error(error)));
         }
         self.pending_syncs.remove(&call.member_id);
         if self.pending_syncs.is_empty() {
             self.sync_at = None;
         }
         if self.is_second_assignment(call) {
-            turn.reply(token, Reply::Sync(SyncReply::error(ErrorCode::RebalanceInProgress)));
-            return self.rebalance_or_complete("the leader sent a second assignment", turn);
+            ctx.reply(token, Reply::Sync(SyncReply::error(ErrorCode::RebalanceInProgress)));
+            return self.rebalance_or_complete("the leader sent a second assignment", ctx);
         }
         if self.state == GroupState::Stable {
             let assignment = self.members.get(&call.member_id).map(|m| m.assignment.clone());
             let reply = self.assigned_reply(assignment.unwrap_or_default());
-            return turn.reply(token, Reply::Sync(reply));
+            return ctx.reply(token, Reply::Sync(reply));
         }
         // One that is parked already comes from a connection that was given up.
         let again = SyncReply::error(ErrorCode::RebalanceInProgress);
-        self.reply_sync(&call.member_id, again, turn);
+        self.reply_sync(&call.member_id, again, ctx);
         if let Some(member) = self.members.get_mut(&call.member_id) {
             member.syncing = Some(token);
         }
@@ -69,7 +69,7 @@ impl ClassicGroup {
             self.storing = Some(assignments.clone());
             self.assigned_by = Some(call.member_id.clone());
             let (group, generation) = (self.id.clone(), self.generation);
-            turn.append(vec![record], Then::Assigned { group, generation, assignments });
+            ctx.append(vec![record], AfterAppend::Assigned { group, generation, assignments });
         }
     }
 
@@ -93,8 +93,9 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         self.check_member(&call.member_id, call.instance_id.as_deref())?;
-        let differs =
-            |said: &Option<_>, ours: &Option<_>| said.is_some() && ours.is_some() && said != ours;
+        let differs = |given: &Option<_>, ours: &Option<_>| {
+            given.is_some() && ours.is_some() && given != ours
+        };
         if call.generation != self.generation {
             Err(ErrorCode::IllegalGeneration)
         } else if differs(&call.protocol_type, &self.protocol_type)
@@ -122,7 +123,7 @@ impl ClassicGroup {
         &mut self,
         generation: i32,
         assignments: &BTreeMap<std::sync::Arc<str>, bytes::Bytes>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         if self.state != GroupState::CompletingRebalance || self.generation != generation {
             return;
@@ -135,31 +136,36 @@ impl ClassicGroup {
                 member.assignment = share.clone();
             }
             let reply = self.assigned_reply(share);
-            if self.reply_sync(&id, reply, turn) {
-                self.renew_session(&id, turn.now);
+            if self.reply_sync(&id, reply, ctx) {
+                self.renew_session(&id, ctx.now);
             }
         }
-        self.enter(GroupState::Stable, turn.now);
+        self.enter(GroupState::Stable, ctx.now);
     }
 
-    /// The assignment of `generation` could not be stored: members are told, and join again.
-    pub(crate) fn not_assigned(&mut self, generation: i32, error: ErrorCode, turn: &mut Turn<'_>) {
+    /// The assignment of `generation` could not be stored: members are notified, and rejoin.
+    pub(crate) fn not_assigned(
+        &mut self,
+        generation: i32,
+        error: ErrorCode,
+        ctx: &mut GroupContext<'_>,
+    ) {
         if self.state == GroupState::CompletingRebalance && self.generation == generation {
             self.storing = None;
-            self.drop_assignments(error, turn);
-            self.rebalance_or_complete("the assignment could not be stored", turn);
+            self.drop_assignments(error, ctx);
+            self.rebalance_or_complete("the assignment could not be stored", ctx);
         }
     }
 
     /// Heartbeat, for a group that exists.
-    pub(crate) fn heartbeat(&mut self, call: &HeartbeatCall, turn: &Turn<'_>) -> ErrorCode {
+    pub(crate) fn heartbeat(&mut self, call: &HeartbeatCall, ctx: &GroupContext<'_>) -> ErrorCode {
         if let Err(error) = self.check_member(&call.member_id, call.instance_id.as_deref()) {
             return error;
         }
         if call.generation != self.generation {
             return ErrorCode::IllegalGeneration;
         }
-        self.renew_session(&call.member_id, turn.now);
+        self.renew_session(&call.member_id, ctx.now);
         match self.state {
             GroupState::Empty => ErrorCode::UnknownMemberId,
             GroupState::PreparingRebalance => ErrorCode::RebalanceInProgress,
@@ -168,35 +174,39 @@ impl ClassicGroup {
     }
 
     /// LeaveGroup, for a group that exists.
-    pub(crate) fn leave(&mut self, token: Token, call: &LeaveCall, turn: &mut Turn<'_>) {
+    pub(crate) fn leave(&mut self, token: Token, call: &LeaveCall, ctx: &mut GroupContext<'_>) {
         let mut members = Vec::with_capacity(call.members.len());
         for leaving in &call.members {
-            let left = self.leave_one(leaving, turn).err().unwrap_or(ErrorCode::None);
+            let left = self.leave_one(leaving, ctx).err().unwrap_or(ErrorCode::None);
             members.push((leaving.clone(), left));
         }
         if members.iter().any(|(_, error)| *error == ErrorCode::None) && !self.is_empty() {
-            self.rebalance_or_complete("a member left by LeaveGroup", turn);
+            self.rebalance_or_complete("a member left by LeaveGroup", ctx);
         }
         let reply = Reply::Leave(LeaveReply { error: ErrorCode::None, members });
-        match turn.appends.last_mut() {
+        match ctx.appends.last_mut() {
             // The group is empty now; that is stored before it is said.
-            Some((_, then)) if *then == Then::Nothing => {
-                *then = Then::Replies(vec![(token, reply)])
+            Some((_, then)) if *then == AfterAppend::Nothing => {
+                *then = AfterAppend::Replies(vec![(token, reply)])
             }
-            _ => turn.reply(token, reply),
+            _ => ctx.reply(token, reply),
         }
     }
 
-    fn leave_one(&mut self, leaving: &Leaving, turn: &mut Turn<'_>) -> Result<(), ErrorCode> {
+    fn leave_one(
+        &mut self,
+        leaving: &Leaving,
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<(), ErrorCode> {
         let instance = leaving.instance_id.as_deref();
         if leaving.member_id.is_empty() {
             let id = instance.and_then(|i| self.static_members.get(i).cloned());
-            self.dismiss(&id.ok_or(ErrorCode::UnknownMemberId)?, turn);
+            self.dismiss(&id.ok_or(ErrorCode::UnknownMemberId)?, ctx);
         } else if self.pending_joins.contains_key(&leaving.member_id) {
             self.remove(&leaving.member_id);
         } else {
             self.check_member(&leaving.member_id, instance)?;
-            self.dismiss(&leaving.member_id, turn);
+            self.dismiss(&leaving.member_id, ctx);
         }
         Ok(())
     }
@@ -208,7 +218,7 @@ impl ClassicGroup {
     pub(crate) fn accept_commit(
         &mut self,
         call: &CommitCall,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
     ) -> Result<(), ErrorCode> {
         if self.is_empty() && call.generation < 0 {
             return Ok(());
@@ -224,7 +234,7 @@ impl ClassicGroup {
         if self.state == GroupState::CompletingRebalance {
             return Err(ErrorCode::RebalanceInProgress);
         }
-        self.renew_session(&call.member_id, turn.now);
+        self.renew_session(&call.member_id, ctx.now);
         Ok(())
     }
 
@@ -257,40 +267,40 @@ impl ClassicGroup {
     // Deadlines.
 
     /// Does all that is due.
-    pub(crate) fn on_deadline(&mut self, turn: &mut Turn<'_>) {
-        let now = turn.now.mono;
+    pub(crate) fn on_deadline(&mut self, ctx: &mut GroupContext<'_>) {
+        let now = ctx.now.mono;
         let forgotten = self.pending_joins.iter().filter(|(_, at)| **at <= now);
         let forgotten: Vec<_> = forgotten.map(|(id, _)| id.clone()).collect();
         for id in forgotten {
             self.remove(&id);
-            self.complete_if_unawaited(turn);
+            self.complete_if_unawaited(ctx);
         }
         let over = self.members.values().filter(|m| m.session_at <= now);
         let over: Vec<_> = over.map(|m| m.id.clone()).collect();
         for id in over {
-            self.session_ended(&id, turn);
+            self.session_ended(&id, ctx);
         }
         if self.sync_at.is_some_and(|at| at <= now) {
-            self.sync_timed_out(turn);
+            self.sync_timed_out(ctx);
         }
         if let Some(timer) = self.join_timer.filter(|t| t.at <= now) {
-            self.join_timed_out(timer, turn);
+            self.join_timed_out(timer, ctx);
         }
     }
 
-    fn session_ended(&mut self, member_id: &str, turn: &mut Turn<'_>) {
+    fn session_ended(&mut self, member_id: &str, ctx: &mut GroupContext<'_>) {
         match self.members.get_mut(member_id) {
-            // The end of the rebalance starts its session anew.
+            // The end of the rebalance restarts its session.
             Some(m) if m.is_exempt() => m.session_at = Mono::NEVER,
             // A rebalance that another end began may have given it new time.
-            Some(m) if m.session_at <= turn.now.mono => {
-                self.dismiss(member_id, turn);
+            Some(m) if m.session_at <= ctx.now.mono => {
+                self.dismiss(member_id, ctx);
                 match self.state {
                     GroupState::Stable | GroupState::CompletingRebalance => {
-                        self.prepare_rebalance(Timer::Session.why(), turn);
+                        self.prepare_rebalance(Timer::Session.why(), ctx);
                     }
                     GroupState::Empty | GroupState::PreparingRebalance => {
-                        self.complete_if_unawaited(turn);
+                        self.complete_if_unawaited(ctx);
                     }
                 }
             }
@@ -299,14 +309,14 @@ impl ClassicGroup {
     }
 
     /// Ends the join phase, even a first one, if those that left were the last awaited.
-    fn complete_if_unawaited(&mut self, turn: &mut Turn<'_>) {
+    fn complete_if_unawaited(&mut self, ctx: &mut GroupContext<'_>) {
         if self.state == GroupState::PreparingRebalance && self.all_joined() {
-            self.complete_join(turn);
+            self.complete_join(ctx);
         }
     }
 
-    /// Members that took a generation but never asked for their share are out.
-    fn sync_timed_out(&mut self, turn: &mut Turn<'_>) {
+    /// Members that took a generation but never requested their assignment are removed.
+    fn sync_timed_out(&mut self, ctx: &mut GroupContext<'_>) {
         self.sync_at = None;
         let missing = std::mem::take(&mut self.pending_syncs);
         let rebalancing = matches!(self.state, GroupState::Empty | GroupState::PreparingRebalance);
@@ -314,8 +324,8 @@ impl ClassicGroup {
             return;
         }
         for id in &missing {
-            self.dismiss(id, turn);
+            self.dismiss(id, ctx);
         }
-        self.prepare_rebalance(Timer::Sync.why(), turn);
+        self.prepare_rebalance(Timer::Sync.why(), ctx);
     }
 }

@@ -1,4 +1,4 @@
-//! What consumer groups are asked and answer (KIP-848), beside the calls of classic groups. Synchronous.
+//! Calls and replies of consumer groups (KIP-848), beside those of classic groups. Synchronous.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,7 +10,7 @@ use crate::{base::ErrorCode, coordinator::group::calls::Client};
 pub struct ConsumerHeartbeatCall {
     /// Not empty.
     pub group: Arc<str>,
-    /// The client that asks.
+    /// The requesting client.
     pub client: Client,
     /// Empty in version 0 for a member that has no id yet.
     pub member_id: Arc<str>,
@@ -34,7 +34,7 @@ pub struct ConsumerHeartbeatCall {
     pub unique: [u8; 16],
 }
 
-/// The answer to ConsumerGroupHeartbeat.
+/// The reply to ConsumerGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerHeartbeatReply {
     /// `None` if the member is in.
@@ -52,7 +52,7 @@ pub struct ConsumerHeartbeatReply {
 }
 
 impl ConsumerHeartbeatReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode, message: Option<String>) -> Self {
         Self {
@@ -125,7 +125,7 @@ pub struct Rebalance {
     pub why: &'static str,
 }
 
-/// Regular expressions that a group asks to be looked up, and the answer.
+/// Regular expressions that a group needs resolved, and the result.
 pub type Regexes = BTreeSet<Arc<str>>;
 
 /// The topics that each stands for.

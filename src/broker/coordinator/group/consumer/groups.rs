@@ -19,13 +19,13 @@ use crate::{
     coordinator::group::{
         calls::{Effect, ListedGroup},
         classic::group::CONSUMER,
+        context::GroupContext,
         offsets::{
             calls::{CommitCall, FetchCall},
             expiry::Owner,
         },
         records::OffsetAndMetadata,
         settings::Settings,
-        turn::Turn,
     },
     metadata::{ConfigResource, Image, ResourceType, Topic},
 };
@@ -75,7 +75,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Starts a timer, or starts it anew.
+    /// Starts or restarts a timer.
     pub(crate) fn start(
         &mut self,
         group: &Arc<str>,
@@ -147,7 +147,7 @@ pub(crate) struct ConsumerGroups {
     /// Position of the last metadata with a new topic: regular expressions that were resolved
     /// before it may lack some.
     pub(super) new_topics_at: i64,
-    /// When a group looks at the metadata anew, by the wall clock in milliseconds, and the epoch
+    /// When a group rechecks the metadata, by the wall clock in milliseconds, and the epoch
     /// that it had then. A group that is not here does so at its next heartbeat.
     refresh: BTreeMap<Arc<str>, (i64, i32)>,
     /// Groups whose regular expressions are being resolved.
@@ -188,7 +188,7 @@ impl ConsumerGroups {
         self.groups.contains_key(group)
     }
 
-    /// Takes a record that was written. Tells whether the group is gone by it.
+    /// Takes a record that was written. Returns whether the group is gone by it.
     pub(crate) fn replay(&mut self, record: &ConsumerRecord) -> bool {
         let id = &record.group;
         if matches!(record.change, Change::Epoch(None)) {
@@ -214,7 +214,7 @@ impl ConsumerGroups {
         false
     }
 
-    /// Forgets a group; tells whether there was one.
+    /// Forgets a group; returns whether there was one.
     pub(crate) fn remove(&mut self, id: &Arc<str>) -> bool {
         let Some(group) = self.groups.remove(id) else { return false };
         self.forget(id, &group.topics);
@@ -378,21 +378,21 @@ impl ConsumerGroups {
         }
     }
 
-    // What is told.
+    // Reporting.
 
-    /// Remembers and tells why the epoch of a group grows.
+    /// Records and logs why the epoch of a group grows.
     pub(crate) fn rebalances(
         &mut self,
         group: &Arc<str>,
         epoch: i32,
         member: Option<&Arc<str>>,
         why: &'static str,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let rebalance = Rebalance {
             group: group.clone(),
             epoch,
-            at_ms: turn.now.wall_ms,
+            at_ms: ctx.now.wall_ms,
             member: member.cloned(),
             why,
         };
@@ -402,11 +402,11 @@ impl ConsumerGroups {
             last.pop_front();
         }
         last.push_back(rebalance.clone());
-        turn.out.push(Effect::Rebalance(rebalance));
+        ctx.out.push(Effect::Rebalance(rebalance));
     }
 
     /// Forgets what is kept beside groups that do not exist, neither here nor as `others`: their first
-    /// records were refused.
+    /// records were rejected.
     pub(crate) fn forget_unknown(&mut self, others: impl Fn(&str) -> bool) {
         let groups = &self.groups;
         self.refresh.retain(|id, _| groups.contains_key(id) || others(id));
@@ -428,7 +428,7 @@ impl ConsumerGroups {
     ///
     /// # Errors
     /// `GroupIdNotFound`, `UnknownMemberId`, `UnsupportedVersion`, `StaleMemberEpoch`; a member that
-    /// speaks the classic protocol is told `IllegalGeneration` instead of the last.
+    /// speaks the classic protocol gets `IllegalGeneration` instead of the last.
     pub(crate) fn accept_commit(&self, call: &CommitCall) -> Result<(), ErrorCode> {
         let group = self.get(&call.group).ok_or(ErrorCode::GroupIdNotFound)?;
         if call.generation < 0 && group.is_empty() {

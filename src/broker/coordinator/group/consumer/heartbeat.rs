@@ -17,7 +17,7 @@ use super::{
         ConsumerMember, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, MemberState, is_subset, record,
         without_epochs,
     },
-    pace::Standing,
+    pace::MemberView,
     reconcile::Reconciliation,
     records::{Change, Epochs, GroupEpoch, Partitions, TargetEpoch},
     subscription::{Joining, RegexChange},
@@ -27,9 +27,9 @@ use crate::{
     coordinator::{
         group::{
             calls::Reply,
+            context::{AfterAppend, GroupContext},
             records::Record,
             shard::Shard,
-            turn::{Then, Turn},
         },
         runtime::calls::Token,
     },
@@ -38,20 +38,20 @@ use crate::{
 /// A timer whose decision could not be written comes back after this time, in milliseconds.
 const RETRY_MS: i64 = 500;
 
-/// Why a call is refused.
+/// Why a call is rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct ApiError {
     pub(crate) error: ErrorCode,
     pub(crate) message: Option<String>,
 }
 
-impl Refused {
+impl ApiError {
     pub(crate) fn new(error: ErrorCode, message: impl Into<String>) -> Self {
         Self { error, message: Some(message.into()) }
     }
 }
 
-impl From<ErrorCode> for Refused {
+impl From<ErrorCode> for ApiError {
     fn from(error: ErrorCode) -> Self {
         Self { error, message: None }
     }
@@ -64,19 +64,19 @@ impl Shard {
         &mut self,
         token: Token,
         call: &ConsumerHeartbeatCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let decided = match call.epoch {
-            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => self.consumer_leave(call, turn),
-            _ => self.consumer_beat(call, turn),
+            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => self.consumer_leave(call, ctx),
+            _ => self.consumer_beat(call, ctx),
         };
         match decided {
             Ok((records, reply)) => {
-                self.conclude(records, token, Reply::ConsumerHeartbeat(reply), turn);
+                self.conclude(records, token, Reply::ConsumerHeartbeat(reply), ctx);
             }
-            Err(Refused { error, message }) => {
+            Err(ApiError { error, message }) => {
                 let reply = ConsumerHeartbeatReply::error(error, message);
-                turn.reply(token, Reply::ConsumerHeartbeat(reply));
+                ctx.reply(token, Reply::ConsumerHeartbeat(reply));
             }
         }
     }
@@ -84,14 +84,14 @@ impl Shard {
     fn consumer_beat(
         &mut self,
         call: &ConsumerHeartbeatCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<Decided, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<Decided, ApiError> {
         let joins = call.epoch == 0;
         let mut records = Vec::new();
-        let group = self.consumer_group(&call.group, joins, &mut records, turn)?;
-        let max = turn.settings.consumer.max_size;
+        let group = self.consumer_group(&call.group, joins, &mut records, ctx)?;
+        let max = ctx.settings.consumer.max_size;
         if !group.has_room_for(&call.member_id, call.instance_id.as_deref(), max) {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ErrorCode::GroupMaxSizeReached,
                 format!("The consumer group has reached its maximum capacity of {max} members."),
             ));
@@ -109,46 +109,39 @@ impl Shard {
         let updated = updated(&member, call);
         let joining = Joining { group: &group, member: &member, updated: &updated };
         let names_changed = joining.subscription(&mut records);
-        let regex = self.update_regexes(&joining, &mut records, turn)?;
+        let regex = self.update_regexes(&joining, &mut records, ctx)?;
         let resubscribed = names_changed || regex == RegexChange::Resolved;
-        let bump = resubscribed || joining.changes_assignor(&turn.settings.consumer);
+        let bump = resubscribed || joining.changes_assignor(&ctx.settings.consumer);
         let why = match (joins, names_changed) {
             _ if !resubscribed => "the preferred assignor changed",
             (true, _) => "a member joined",
             (false, true) => "a member subscribed to other topics",
             (false, false) => "a member has another regular expression",
         };
-        let epoch = self.standing(&joining, bump, why, &mut records, turn);
-        let (target_epoch, target) = self.target(&joining, epoch, &mut records, turn);
+        let epoch = self.next_epoch(&joining, bump, why, &mut records, ctx);
+        let (target_epoch, target) = self.target(&joining, epoch, &mut records, ctx);
         let changed = names_changed || regex != RegexChange::None;
         let owned = call.owned.as_ref();
-        let updated = self.reconcile(
-            &joining,
-            target_epoch,
-            &target,
-            changed,
-            owned,
-            &mut records,
-            turn.now,
-        )?;
+        let updated =
+            self.reconcile(&joining, target_epoch, &target, changed, owned, &mut records, ctx.now)?;
         // A coordinator that was replaced cannot commit this, and so admits nobody with old offsets.
         if joins && records.is_empty() {
             records.push(updated.current_record(&call.group));
         }
-        let timeout = self.consumers.session_timeout_ms(&call.group, turn.settings);
-        self.consumers.start(&call.group, &id, Timer::Session, timeout, turn.now);
+        let timeout = self.consumers.session_timeout_ms(&call.group, ctx.settings);
+        self.consumers.start(&call.group, &id, Timer::Session, timeout, ctx.now);
         let full = call.rebalance_timeout_ms.is_some()
             && (call.topics.is_some() || call.regex.is_some())
             && call.owned.is_some();
-        let is_untold = self.take_untold(&call.group, &id);
-        let assigned = joins || full || is_untold || updated.assigned != member.assigned;
-        let standing = Standing { group: &group, member: &updated, epoch, target_epoch };
+        let needs_assignment = self.take_unsent(&call.group, &id);
+        let assigned = joins || full || needs_assignment || updated.assigned != member.assigned;
+        let view = MemberView { group: &group, member: &updated, epoch, target_epoch };
         let reply = ConsumerHeartbeatReply {
             error: ErrorCode::None,
             message: None,
             member_id: Some(id),
             epoch: updated.epoch,
-            heartbeat_interval_ms: self.consumers.back_in_ms(&standing, turn.settings, turn.now),
+            heartbeat_interval_ms: self.consumers.back_in_ms(&view, ctx.settings, ctx.now),
             assignment: assigned.then(|| without_epochs(&updated.assigned)),
         };
         Ok((records, reply))
@@ -160,26 +153,26 @@ impl Shard {
         id: &Arc<str>,
         create: bool,
         records: &mut Vec<Record>,
-        turn: &mut Turn<'_>,
-    ) -> Result<Arc<ConsumerGroup>, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<Arc<ConsumerGroup>, ApiError> {
         if let Some(group) = self.consumers.get(id) {
             return Ok(group.clone());
         }
         match self.groups.get(id) {
             Some(_) if !create => {
                 let text = format!("Group {id} is not a consumer group.");
-                Err(Refused::new(ErrorCode::GroupIdNotFound, text))
+                Err(ApiError::new(ErrorCode::GroupIdNotFound, text))
             }
             None if !create => {
                 let text = format!("Consumer group {id} not found.");
-                Err(Refused::new(ErrorCode::GroupIdNotFound, text))
+                Err(ApiError::new(ErrorCode::GroupIdNotFound, text))
             }
             None => Ok(Arc::new(ConsumerGroup::new(id.clone()))),
             Some(classic) if classic.is_empty() => {
                 records.push(Record::Group { group: id.clone(), value: None });
                 Ok(Arc::new(ConsumerGroup::new(id.clone())))
             }
-            Some(_) => self.upgrade(id, records, turn),
+            Some(_) => self.upgrade(id, records, ctx),
         }
     }
 
@@ -196,7 +189,7 @@ impl Shard {
         owned: Option<&Partitions>,
         records: &mut Vec<Record>,
         now: Now,
-    ) -> Result<ConsumerMember, Refused> {
+    ) -> Result<ConsumerMember, ApiError> {
         let Joining { group, updated, .. } = joining;
         if !subscription_changed && updated.is_reconciled_to(target_epoch) {
             return Ok(ConsumerMember::clone(updated));
@@ -211,7 +204,7 @@ impl Shard {
             owned,
         };
         let next = reconciliation.step(updated).map_err(|_| {
-            Refused::new(
+            ApiError::new(
                 ErrorCode::FencedMemberEpoch,
                 "The consumer group member is in a unknown state. The member must abandon all its \
                  partitions and rejoin.",
@@ -237,11 +230,11 @@ impl Shard {
     fn consumer_leave(
         &mut self,
         call: &ConsumerHeartbeatCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<Decided, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<Decided, ApiError> {
         let Some(group) = self.consumers.get(&call.group).cloned() else {
             let text = self.no_such_group(&call.group, "consumer");
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, text));
         };
         let reply = |epoch| ConsumerHeartbeatReply {
             error: ErrorCode::None,
@@ -274,7 +267,7 @@ impl Shard {
             return Ok((vec![leaving.current_record(&group.id)], reply(LEAVE_STATIC_EPOCH)));
         }
         let member = member.clone();
-        let records = self.fence(&group, &[member], "the member left", turn);
+        let records = self.fence(&group, &[member], "the member left", ctx);
         Ok((records, reply(call.epoch)))
     }
 
@@ -284,13 +277,13 @@ impl Shard {
         group: &Arc<ConsumerGroup>,
         members: &[Arc<ConsumerMember>],
         why: &'static str,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> Vec<Record> {
         if members.is_empty() {
             return Vec::new();
         }
-        if self.may_downgrade_without(group, members, turn.settings)
-            && let Some(records) = self.downgrade(group, members, None, true, turn)
+        if self.may_downgrade_without(group, members, ctx.settings)
+            && let Some(records) = self.downgrade(group, members, None, true, ctx)
         {
             return records;
         }
@@ -316,18 +309,18 @@ impl Shard {
             let target = TargetEpoch { epoch, timestamp_ms: 0 };
             records.push(record(&group.id, Change::TargetEpoch(Some(target))));
         }
-        self.consumers.rebalances(&group.id, epoch, members.first().map(|m| &m.id), why, turn);
+        self.consumers.rebalances(&group.id, epoch, members.first().map(|m| &m.id), why, ctx);
         records
     }
 
     /// Fences the members whose timers ran out.
-    pub(crate) fn consumer_deadlines(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn consumer_deadlines(&mut self, ctx: &mut GroupContext<'_>) {
         // All of a group at once: each decision counts on the records of the one before.
         let mut over: BTreeMap<Arc<str>, Vec<(Arc<str>, Timer)>> = BTreeMap::new();
         let mut of_shares: BTreeMap<Arc<str>, BTreeSet<Arc<str>>> = BTreeMap::new();
-        while let Some((id, member_id, timer, epoch)) = self.consumers.timers.pop(turn.now.mono) {
+        while let Some((id, member_id, timer, epoch)) = self.consumers.timers.pop(ctx.now.mono) {
             if self.shares.get(&id).is_some_and(|g| g.members.contains_key(&member_id)) {
-                let at = turn.now.mono.after_ms(RETRY_MS);
+                let at = ctx.now.mono.after_ms(RETRY_MS);
                 self.consumers.timers.start(&id, &member_id, timer, at, epoch);
                 of_shares.entry(id).or_default().insert(member_id);
                 continue;
@@ -337,18 +330,18 @@ impl Shard {
             let at_epoch = streams.map(|m| m.epoch).or_else(|| consumer.map(|m| m.epoch));
             let Some(member_epoch) = at_epoch else { continue };
             if timer != Timer::Rebalance || member_epoch == epoch {
-                // Again, should the log refuse it; the member's end takes its timers along.
-                let at = turn.now.mono.after_ms(RETRY_MS);
+                // Again, should the log reject it; the member's end takes its timers along.
+                let at = ctx.now.mono.after_ms(RETRY_MS);
                 self.consumers.timers.start(&id, &member_id, timer, at, epoch);
                 over.entry(id).or_default().push((member_id, timer));
             }
         }
         for (id, members) in of_shares {
-            self.share_sessions_expired(&id, &members, turn);
+            self.share_sessions_expired(&id, &members, ctx);
         }
         for (id, members) in over {
             if self.streams.has(&id) {
-                self.streams_timed_out(&id, &members.into_iter().collect(), turn);
+                self.streams_timed_out(&id, &members.into_iter().collect(), ctx);
                 continue;
             }
             let Some(group) = self.consumers.get(&id).cloned() else { continue };
@@ -356,9 +349,9 @@ impl Shard {
             let ids: BTreeSet<Arc<str>> = members.into_iter().map(|(id, _)| id).collect();
             let members: Vec<_> =
                 ids.iter().filter_map(|id| group.members.get(id)).cloned().collect();
-            let records = self.fence(&group, &members, why, turn);
+            let records = self.fence(&group, &members, why, ctx);
             if !records.is_empty() {
-                turn.append(records, Then::Nothing);
+                ctx.append(records, AfterAppend::Nothing);
             }
         }
     }
@@ -373,9 +366,9 @@ fn removal(group: &Arc<str>, member: &Arc<str>) -> [Record; 3] {
     ]
 }
 
-pub(crate) fn unknown_member(member: &str, group: &str) -> Refused {
+pub(crate) fn unknown_member(member: &str, group: &str) -> ApiError {
     let text = format!("Member {member} is not a member of group {group}.");
-    Refused::new(ErrorCode::UnknownMemberId, text)
+    ApiError::new(ErrorCode::UnknownMemberId, text)
 }
 
 fn dynamic_member(
@@ -383,7 +376,7 @@ fn dynamic_member(
     id: &Arc<str>,
     call: &ConsumerHeartbeatCall,
     joins: bool,
-) -> Result<ConsumerMember, Refused> {
+) -> Result<ConsumerMember, ApiError> {
     let member = match group.members.get(id) {
         Some(member) => ConsumerMember::clone(member),
         None if joins => ConsumerMember::new(id.clone()),
@@ -402,7 +395,7 @@ pub(super) fn static_member(
     call: Option<&ConsumerHeartbeatCall>,
     joins: bool,
     records: &mut Vec<Record>,
-) -> Result<ConsumerMember, Refused> {
+) -> Result<ConsumerMember, ApiError> {
     if !joins {
         let member = known_static(group, instance_id, id)?;
         if let Some(call) = call {
@@ -416,7 +409,7 @@ pub(super) fn static_member(
         if old.id == *id {
             return Ok(ConsumerMember::clone(old));
         }
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ErrorCode::UnreleasedInstanceId,
             format!(
                 "Static member {id} with instance id {instance_id} cannot join the group because \
@@ -447,13 +440,13 @@ pub(super) fn known_static<'a>(
     group: &'a ConsumerGroup,
     instance_id: &str,
     id: &str,
-) -> Result<&'a Arc<ConsumerMember>, Refused> {
+) -> Result<&'a Arc<ConsumerMember>, ApiError> {
     let Some(member) = group.static_member(instance_id) else {
         let text = format!("Instance id {instance_id} is unknown.");
-        return Err(Refused::new(ErrorCode::UnknownMemberId, text));
+        return Err(ApiError::new(ErrorCode::UnknownMemberId, text));
     };
     if *member.id != *id {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ErrorCode::FencedInstanceId,
             format!(
                 "Static member {id} with instance id {instance_id} was fenced by member {}.",
@@ -465,19 +458,19 @@ pub(super) fn known_static<'a>(
 }
 
 /// A member calls in its epoch, or in the one before if it has nothing that it may not have.
-fn check_epoch(member: &ConsumerMember, call: &ConsumerHeartbeatCall) -> Result<(), Refused> {
-    let (said, known) = (call.epoch, member.epoch);
-    let previous = said == member.previous_epoch
-        && said < known
+fn check_epoch(member: &ConsumerMember, call: &ConsumerHeartbeatCall) -> Result<(), ApiError> {
+    let (given, known) = (call.epoch, member.epoch);
+    let previous = given == member.previous_epoch
+        && given < known
         && is_subset(call.owned.as_ref(), &member.assigned);
-    if said == 0 || said == known || previous {
+    if given == 0 || given == known || previous {
         return Ok(());
     }
-    let which = if said > known { "greater" } else { "smaller" };
-    Err(Refused::new(
+    let which = if given > known { "greater" } else { "smaller" };
+    Err(ApiError::new(
         ErrorCode::FencedMemberEpoch,
         format!(
-            "The consumer group member has a {which} member epoch ({said}) than the one known by \
+            "The consumer group member has a {which} member epoch ({given}) than the one known by \
              the group coordinator ({known}). The member must abandon all its partitions and \
              rejoin."
         ),

@@ -54,7 +54,7 @@ impl MemberState {
 pub(crate) struct ConsumerMember {
     pub(crate) id: Arc<str>,
     pub(crate) epoch: i32,
-    /// A call in this epoch is let in too: the answer that told the next one may be lost.
+    /// A call in this epoch is accepted too: the response with the next one may be lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) instance_id: Option<Arc<str>>,

@@ -1,14 +1,14 @@
 //! Groups that change between the classic and the consumer protocol while they run, and members
 //! that speak the classic protocol in a consumer group (KIP-848, "online migration";
 //! `GroupMetadataManager.classicGroup*ToConsumerGroup`). Such a member is a member as any other; its
-//! JoinGroup, SyncGroup and Heartbeat are answered from its reconciliation. Synchronous.
+//! JoinGroup, SyncGroup and Heartbeat replies come from its reconciliation. Synchronous.
 
 use std::sync::Arc;
 
 use super::{
     group::ConsumerGroup,
     groups::Timer,
-    heartbeat::{Refused, known_static, static_member, unknown_member, uuid},
+    heartbeat::{ApiError, known_static, static_member, unknown_member, uuid},
     member::{ConsumerMember, MemberState, with_epoch, without_epochs},
     records::{ClassicMember, Partitions},
     subscription::{Joining, RegexChange},
@@ -27,10 +27,10 @@ use crate::{
                 member::Member,
                 protocol::{Assignment, Subscription, encode_assignment},
             },
+            context::GroupContext,
             records::Record,
             settings::{MigrationPolicy, Settings},
             shard::Shard,
-            turn::Turn,
         },
         runtime::calls::Token,
     },
@@ -44,17 +44,17 @@ impl Shard {
         &mut self,
         id: &Arc<str>,
         records: &mut Vec<Record>,
-        turn: &mut Turn<'_>,
-    ) -> Result<Arc<ConsumerGroup>, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<Arc<ConsumerGroup>, ApiError> {
         let Some(classic) = self.groups.get_mut(id) else {
             return Err(ErrorCode::GroupIdNotFound.into());
         };
         let refuse = |why: &str| {
             let text =
                 format!("Cannot upgrade classic group {id} to consumer group because {why}.");
-            Refused::new(ErrorCode::GroupIdNotFound, text)
+            ApiError::new(ErrorCode::GroupIdNotFound, text)
         };
-        let settings = &turn.settings.consumer;
+        let settings = &ctx.settings.consumer;
         if !settings.migration_policy.upgrades() {
             return Err(refuse("online upgrade is disabled"));
         } else if !classic.is_of_consumers() {
@@ -63,7 +63,7 @@ impl Shard {
             return Err(refuse("the group size exceeds the consumer group maximum size"));
         }
         // Whoever waits for a rebalance of the classic group joins the consumer group instead.
-        classic.unload(ErrorCode::RebalanceInProgress, turn);
+        classic.unload(ErrorCode::RebalanceInProgress, ctx);
         let mut group = ConsumerGroup::new(id.clone());
         (group.epoch, group.target_epoch) = (classic.generation, classic.generation);
         for member in classic.members.values() {
@@ -78,7 +78,7 @@ impl Shard {
         records.extend(group.records());
         for member in group.members.values() {
             let ms = member.classic.as_ref().map_or(0, |c| c.session_timeout_ms);
-            self.consumers.start(id, &member.id, Timer::Session, ms, turn.now);
+            self.consumers.start(id, &member.id, Timer::Session, ms, ctx.now);
         }
         Ok(Arc::new(group))
     }
@@ -112,13 +112,13 @@ impl Shard {
         leaving: &[Arc<ConsumerMember>],
         joining: Option<&ConsumerMember>,
         rebalance: bool,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
     ) -> Option<Vec<Record>> {
         let replaced = joining.and_then(|j| group.static_member(j.instance_id.as_deref()?));
         let stays = |m: &&Arc<ConsumerMember>| {
             !leaving.iter().any(|l| l.id == m.id) && replaced.is_none_or(|r| r.id != m.id)
         };
-        let mut classic = ClassicGroup::new(group.id.clone(), turn.now);
+        let mut classic = ClassicGroup::new(group.id.clone(), ctx.now);
         classic.state = GroupState::Stable;
         classic.generation = group.epoch;
         classic.protocol_type = Some(CONSUMER.into());
@@ -134,13 +134,13 @@ impl Shard {
                 (Some(joining), Some(replaced)) if joining.id == member.id => &replaced.id,
                 _ => &member.id,
             };
-            let said = member.metadata(classic.protocol.as_deref());
-            let version = Subscription::decode(&said).ok()?.version;
+            let given = member.metadata(classic.protocol.as_deref());
+            let version = Subscription::decode(&given).ok()?.version;
             member.assignment = encode_assignment(&group.target(known), version, image);
         }
         let ids: Vec<_> = classic.members.keys().cloned().collect();
         for id in ids {
-            classic.renew_session(&id, turn.now);
+            classic.renew_session(&id, ctx.now);
         }
         let renamed = joining.zip(replaced).map(|(joining, replaced)| (&replaced.id, &joining.id));
         let mut records = group.tombstones(renamed);
@@ -150,26 +150,31 @@ impl Shard {
     }
 
     /// The records that make a consumer group a classic one are in the log.
-    pub(crate) fn converted(&mut self, id: &Arc<str>, turn: &mut Turn<'_>) {
+    pub(crate) fn converted(&mut self, id: &Arc<str>, ctx: &mut GroupContext<'_>) {
         let Some((classic, rebalance)) = self.converting.remove(id) else { return };
         let group = self.groups.entry(id.clone()).insert_entry(classic).into_mut();
         if rebalance {
-            group.prepare_rebalance("the group went back to the classic protocol", turn);
+            group.prepare_rebalance("the group went back to the classic protocol", ctx);
         }
         self.arm(id);
     }
 
     // The classic protocol in a consumer group.
 
-    pub(super) fn classic_join(&mut self, token: Token, call: &JoinCall, turn: &mut Turn<'_>) {
-        match self.try_classic_join(call, turn) {
-            Ok((records, reply)) => self.conclude(records, token, Reply::Join(reply), turn),
-            Err(Refused { error, .. }) => {
+    pub(super) fn classic_join(
+        &mut self,
+        token: Token,
+        call: &JoinCall,
+        ctx: &mut GroupContext<'_>,
+    ) {
+        match self.try_classic_join(call, ctx) {
+            Ok((records, reply)) => self.conclude(records, token, Reply::Join(reply), ctx),
+            Err(ApiError { error, .. }) => {
                 let id = match error {
                     ErrorCode::GroupMaxSizeReached => Arc::default(),
                     _ => call.member_id.clone(),
                 };
-                turn.reply(token, Reply::Join(JoinReply::error(id, error)));
+                ctx.reply(token, Reply::Join(JoinReply::error(id, error)));
             }
         }
     }
@@ -177,12 +182,12 @@ impl Shard {
     fn try_classic_join(
         &mut self,
         call: &JoinCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<(Vec<Record>, JoinReply), Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<(Vec<Record>, JoinReply), ApiError> {
         let Some(group) = self.consumers.get(&call.group).cloned() else {
             return Err(ErrorCode::UnknownMemberId.into());
         };
-        let settings = &turn.settings.consumer;
+        let settings = &ctx.settings.consumer;
         if settings.migration_policy == MigrationPolicy::Disabled {
             return Err(ErrorCode::InconsistentGroupProtocol.into());
         }
@@ -200,30 +205,30 @@ impl Shard {
         }
         // There is one: `supports_classic` lets nobody in who offers none.
         let first = call.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
-        let said = Subscription::decode(&first.metadata)
-            .map_err(|_| Refused::from(ErrorCode::InconsistentGroupProtocol))?;
+        let given = Subscription::decode(&first.metadata)
+            .map_err(|_| ApiError::from(ErrorCode::InconsistentGroupProtocol))?;
         let mut records = Vec::new();
         let member = match &call.instance_id {
             None => group.member_or_new(&id),
             Some(instance) => static_member(&group, &id, instance, None, unknown, &mut records)?,
         };
-        let updated = joined(&member, call, &said);
+        let updated = joined(&member, call, &given);
         let joining = Joining { group: &group, member: &member, updated: &updated };
         let names_changed = joining.subscription(&mut records);
-        let regex = self.update_regexes(&joining, &mut records, turn)?;
+        let regex = self.update_regexes(&joining, &mut records, ctx)?;
         let changed = names_changed || regex != RegexChange::None;
         let why = "a member joined with the classic protocol";
-        let epoch = self.standing(&joining, changed, why, &mut records, turn);
-        let owned = said.owned(&self.consumers.image);
+        let epoch = self.next_epoch(&joining, changed, why, &mut records, ctx);
+        let owned = given.owned(&self.consumers.image);
         let replaced = call.instance_id.as_deref().and_then(|i| group.static_member(i));
         let downgrades = replaced.is_some_and(|old| {
             let classic = group.classic_members - usize::from(old.classic.is_some());
             old.classic.is_none()
-                && Self::may_downgrade(&group, group.members.len(), classic + 1, turn.settings)
+                && Self::may_downgrade(&group, group.members.len(), classic + 1, ctx.settings)
         });
         let (target_epoch, target) = match downgrades {
             true => (group.target_epoch, group.target_of(&updated)),
-            false => self.target(&joining, epoch, &mut records, turn),
+            false => self.target(&joining, epoch, &mut records, ctx),
         };
         let rebalance = downgrades && group.target_epoch < epoch;
         let updated = match rebalance {
@@ -235,15 +240,15 @@ impl Shard {
                 changed,
                 Some(&owned),
                 &mut records,
-                turn.now,
+                ctx.now,
             )?,
         };
         let reply = joined_reply(&updated);
         if downgrades {
-            let classic = self.downgrade(&group, &[], Some(&updated), rebalance, turn);
+            let classic = self.downgrade(&group, &[], Some(&updated), rebalance, ctx);
             records.extend(classic.ok_or(ErrorCode::GroupIdNotFound)?);
         } else {
-            let now = turn.now;
+            let now = ctx.now;
             self.consumers.timers.cancel(&call.group, &updated.id, Timer::Join);
             let (session, sync) = (call.session_timeout_ms, call.rebalance_timeout_ms);
             self.consumers.start(&call.group, &updated.id, Timer::Session, session, now);
@@ -252,13 +257,18 @@ impl Shard {
         Ok((records, reply))
     }
 
-    pub(super) fn classic_sync(&mut self, token: Token, call: &SyncCall, turn: &mut Turn<'_>) {
+    pub(super) fn classic_sync(
+        &mut self,
+        token: Token,
+        call: &SyncCall,
+        ctx: &mut GroupContext<'_>,
+    ) {
         let reply =
-            self.try_classic_sync(call, turn.now).unwrap_or_else(|e| SyncReply::error(e.error));
-        self.reply_after_writes(token, Reply::Sync(reply), turn);
+            self.try_classic_sync(call, ctx.now).unwrap_or_else(|e| SyncReply::error(e.error));
+        self.reply_after_writes(token, Reply::Sync(reply), ctx);
     }
 
-    fn try_classic_sync(&mut self, call: &SyncCall, now: Now) -> Result<SyncReply, Refused> {
+    fn try_classic_sync(&mut self, call: &SyncCall, now: Now) -> Result<SyncReply, ApiError> {
         let Some(group) = self.consumers.get(&call.group).cloned().filter(|g| !g.is_empty()) else {
             return Err(ErrorCode::UnknownMemberId.into());
         };
@@ -268,8 +278,9 @@ impl Shard {
             return Err(ErrorCode::IllegalGeneration.into());
         }
         let first = classic.protocols.first().ok_or(ErrorCode::UnknownServerError)?;
-        let differs =
-            |said: &Option<Arc<str>>, ours: &str| said.as_ref().is_some_and(|said| **said != *ours);
+        let differs = |given: &Option<Arc<str>>, ours: &str| {
+            given.as_ref().is_some_and(|given| **given != *ours)
+        };
         if differs(&call.protocol_type, CONSUMER) || differs(&call.protocol, &first.name) {
             return Err(ErrorCode::InconsistentGroupProtocol.into());
         }
@@ -278,7 +289,7 @@ impl Shard {
             return Err(ErrorCode::RebalanceInProgress.into());
         }
         let version = Subscription::decode(&first.metadata)
-            .map_err(|_| Refused::from(ErrorCode::UnknownServerError))?
+            .map_err(|_| ApiError::from(ErrorCode::UnknownServerError))?
             .version;
         self.consumers.timers.cancel(&group.id, &member.id, Timer::Sync);
         let ms = classic.session_timeout_ms;
@@ -301,17 +312,17 @@ impl Shard {
         &mut self,
         token: Token,
         call: &HeartbeatCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
-        let error = self.try_classic_heartbeat(call, turn.now).unwrap_or_else(|e| e.error);
-        self.reply_after_writes(token, Reply::Heartbeat(error), turn);
+        let error = self.try_classic_heartbeat(call, ctx.now).unwrap_or_else(|e| e.error);
+        self.reply_after_writes(token, Reply::Heartbeat(error), ctx);
     }
 
     fn try_classic_heartbeat(
         &mut self,
         call: &HeartbeatCall,
         now: Now,
-    ) -> Result<ErrorCode, Refused> {
+    ) -> Result<ErrorCode, ApiError> {
         let Some(group) = self.consumers.get(&call.group).cloned() else {
             return Err(ErrorCode::UnknownMemberId.into());
         };
@@ -335,7 +346,12 @@ impl Shard {
         Ok(ErrorCode::None)
     }
 
-    pub(super) fn classic_leave(&mut self, token: Token, call: &LeaveCall, turn: &mut Turn<'_>) {
+    pub(super) fn classic_leave(
+        &mut self,
+        token: Token,
+        call: &LeaveCall,
+        ctx: &mut GroupContext<'_>,
+    ) {
         let Some(group) = self.consumers.get(&call.group).cloned() else { return };
         let (mut leaving, mut members) = (Vec::new(), Vec::new());
         for named in &call.members {
@@ -350,9 +366,9 @@ impl Shard {
             };
             members.push((named.clone(), error));
         }
-        let records = self.fence(&group, &leaving, "a member left by LeaveGroup", turn);
+        let records = self.fence(&group, &leaving, "a member left by LeaveGroup", ctx);
         let reply = LeaveReply { error: ErrorCode::None, members };
-        self.conclude(records, token, Reply::Leave(reply), turn);
+        self.conclude(records, token, Reply::Leave(reply), ctx);
     }
 }
 
@@ -375,15 +391,15 @@ impl super::groups::ConsumerGroups {
             }
             partitions = assignment.partitions(&self.image);
         }
-        let said = Subscription::decode(&member.metadata(protocol)).map_err(|_| MALFORMED)?;
+        let given = Subscription::decode(&member.metadata(protocol)).map_err(|_| MALFORMED)?;
         let upgraded = ConsumerMember {
             epoch: generation,
             previous_epoch: generation,
             instance_id: member.instance_id.clone(),
-            rack: said.rack,
+            rack: given.rack,
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             client: member.client.clone(),
-            topics: said.topics,
+            topics: given.topics,
             assigned: with_epoch(&partitions, generation),
             classic: Some(ClassicMember {
                 session_timeout_ms: member.session_timeout_ms,
@@ -417,12 +433,12 @@ impl Member {
 }
 
 /// The member with what its JoinGroup says.
-fn joined(member: &ConsumerMember, call: &JoinCall, said: &Subscription) -> ConsumerMember {
+fn joined(member: &ConsumerMember, call: &JoinCall, given: &Subscription) -> ConsumerMember {
     ConsumerMember {
         instance_id: call.instance_id.clone().or_else(|| member.instance_id.clone()),
-        rack: said.rack.clone().or_else(|| member.rack.clone()),
+        rack: given.rack.clone().or_else(|| member.rack.clone()),
         rebalance_timeout_ms: call.rebalance_timeout_ms,
-        topics: said.topics.clone(),
+        topics: given.topics.clone(),
         regex: Some(Arc::from("")),
         client: call.client.clone(),
         classic: Some(ClassicMember {
@@ -452,7 +468,7 @@ fn classic_member<'a>(
     group: &'a ConsumerGroup,
     id: &str,
     instance_id: Option<&str>,
-) -> Result<(&'a ConsumerMember, &'a ClassicMember), Refused> {
+) -> Result<(&'a ConsumerMember, &'a ClassicMember), ApiError> {
     let member = match instance_id {
         None => group.members.get(id).ok_or_else(|| unknown_member(id, &group.id))?,
         Some(instance) => known_static(group, instance, id)?,
@@ -467,7 +483,7 @@ fn classic_member<'a>(
 fn named_member<'a>(
     group: &'a ConsumerGroup,
     named: &Leaving,
-) -> Result<&'a Arc<ConsumerMember>, Refused> {
+) -> Result<&'a Arc<ConsumerMember>, ApiError> {
     match &named.instance_id {
         Some(instance) if named.member_id.is_empty() => {
             group.static_member(instance).ok_or_else(|| ErrorCode::UnknownMemberId.into())

@@ -1,8 +1,8 @@
-//! When a member of a consumer group is to come back. Kafka tells every member the same interval;
-//! KIP-848 leaves it to the broker, and clients keep to what the last answer said
-//! (`HeartbeatRequestState`). So a member that waits comes back when there may be news: for a new
-//! target when it may be made, for partitions of others again and again, as these give them back
-//! within a heartbeat interval. Synchronous.
+//! When a member of a consumer group is to come back. Kafka gives every member the same interval;
+//! KIP-848 leaves it to the broker, and clients keep to what the last response said
+//! (`HeartbeatRequestState`). So a member that waits comes back when there may be a change: for a
+//! new target when it may be made, for partitions of others again and again, as these give them
+//! back within a heartbeat interval. Synchronous.
 
 use super::{
     group::ConsumerGroup,
@@ -20,7 +20,7 @@ const WAIT_INTERVALS: i64 = 2;
 const MEMBERS_A_MS: usize = 4;
 
 /// Where a member and its group stand after a heartbeat.
-pub(super) struct Standing<'a> {
+pub(super) struct MemberView<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) member: &'a ConsumerMember,
     /// The group's epoch.
@@ -64,7 +64,7 @@ impl Wait<'_> {
 
 impl ConsumerGroups {
     /// Milliseconds until the member's next heartbeat; never more than the group's interval.
-    pub(super) fn back_in_ms(&self, at: &Standing<'_>, settings: &Settings, now: Now) -> i32 {
+    pub(super) fn back_in_ms(&self, at: &MemberView<'_>, settings: &Settings, now: Now) -> i32 {
         let id = &at.group.id;
         let target_age_ms = match at.target_epoch > at.group.target_epoch {
             true => 0,
@@ -101,39 +101,43 @@ mod tests {
         metadata::{ConfigResource, Delta, Image, Record},
     };
 
-    /// What a member is told `age_ms` after the last target was made, of epoch 4.
-    fn told(epoch: i32, state: MemberState, age_ms: i64) -> i32 {
+    /// A member's interval `age_ms` after the last target was created, of epoch 4.
+    fn interval_for(epoch: i32, state: MemberState, age_ms: i64) -> i32 {
         let mut group = ConsumerGroup::new("g".into());
         (group.epoch, group.target_epoch, group.target_ms) = (epoch, 4, 1_000_000);
         let member = ConsumerMember { epoch: 4, state, ..ConsumerMember::new(Arc::from("m")) };
-        let standing = Standing { group: &group, member: &member, epoch, target_epoch: 4 };
+        let view = MemberView { group: &group, member: &member, epoch, target_epoch: 4 };
         let now = Now { mono: Mono(0), wall_ms: 1_000_000 + age_ms };
-        ConsumerGroups::new().back_in_ms(&standing, &Settings::default(), now)
+        ConsumerGroups::new().back_in_ms(&view, &Settings::default(), now)
     }
 
     #[test]
     fn a_member_at_rest_has_the_whole_interval() {
-        assert_eq!(told(4, MemberState::Stable, 100), 5000);
+        assert_eq!(interval_for(4, MemberState::Stable, 100), 5000);
         // It speaks up by itself when it has given back what it has to.
-        assert_eq!(told(4, MemberState::UnrevokedPartitions, 100), 5000);
+        assert_eq!(interval_for(4, MemberState::UnrevokedPartitions, 100), 5000);
     }
 
     #[test]
     fn a_member_that_waits_for_others_looks_often_but_not_for_ever() {
-        assert_eq!(told(4, MemberState::UnreleasedPartitions, 0), 500);
-        assert_eq!(told(4, MemberState::UnreleasedPartitions, 9_999), 500);
-        assert_eq!(told(4, MemberState::UnreleasedPartitions, 10_000), 5000);
-        assert_eq!(told(4, MemberState::UnreleasedPartitions, -1), 5000, "the clock was set back");
+        assert_eq!(interval_for(4, MemberState::UnreleasedPartitions, 0), 500);
+        assert_eq!(interval_for(4, MemberState::UnreleasedPartitions, 9_999), 500);
+        assert_eq!(interval_for(4, MemberState::UnreleasedPartitions, 10_000), 5000);
+        assert_eq!(
+            interval_for(4, MemberState::UnreleasedPartitions, -1),
+            5000,
+            "the clock was set back"
+        );
     }
 
     #[test]
     fn a_group_without_its_target_comes_when_that_may_be_made() {
         // The next target may be made a second after the last.
-        let soon = told(5, MemberState::Stable, 200);
+        let soon = interval_for(5, MemberState::Stable, 200);
         assert!((801..=1300).contains(&soon), "{soon}");
-        let due = told(5, MemberState::Stable, 2000);
+        let due = interval_for(5, MemberState::Stable, 2000);
         assert!((1..=500).contains(&due), "{due}");
-        assert_eq!(told(5, MemberState::Stable, -60_000), 5000, "the clock was set back");
+        assert_eq!(interval_for(5, MemberState::Stable, -60_000), 5000, "the clock was set back");
     }
 
     #[test]

@@ -15,9 +15,9 @@ use crate::{
         group::{
             calls::{Call, Effect},
             classic::group::ClassicGroup,
+            context::GroupContext,
             records::Record,
             shard::Shard,
-            turn::Turn,
         },
         runtime::calls::Token,
     },
@@ -39,25 +39,25 @@ impl Shard {
     }
 
     /// All records are replayed: sessions begin.
-    pub(crate) fn consumers_loaded(&mut self, turn: &Turn<'_>) {
+    pub(crate) fn consumers_loaded(&mut self, ctx: &GroupContext<'_>) {
         let groups = self.consumers.groups.clone();
         for group in groups.values() {
-            let ms = self.consumers.session_timeout_ms(&group.id, turn.settings);
+            let ms = self.consumers.session_timeout_ms(&group.id, ctx.settings);
             for member in group.members.values() {
                 let session = member.classic.as_ref().map_or(ms, |c| c.session_timeout_ms);
-                self.consumers.start(&group.id, &member.id, Timer::Session, session, turn.now);
-                self.untold.insert((group.id.clone(), member.id.clone()));
+                self.consumers.start(&group.id, &member.id, Timer::Session, session, ctx.now);
+                self.unsent.insert((group.id.clone(), member.id.clone()));
                 if member.state == MemberState::UnrevokedPartitions {
                     let ms = i64::from(member.rebalance_timeout_ms.max(0));
-                    let (timer, at) = (Timer::Rebalance, turn.now.mono.after_ms(ms));
+                    let (timer, at) = (Timer::Rebalance, ctx.now.mono.after_ms(ms));
                     self.consumers.timers.start(&group.id, &member.id, timer, at, member.epoch);
                 }
             }
         }
     }
 
-    /// The cluster's metadata is now `image`. Told before the shard is loaded, and whenever topics
-    /// or settings of groups change.
+    /// The cluster's metadata is now `image`. Called before the shard is loaded, and whenever
+    /// topics or settings of groups change.
     pub fn metadata_changed(&mut self, image: Arc<Image>, changed: &ChangedTopics) {
         self.consumers.metadata_changed(image, changed);
         self.shares_metadata_changed(changed);
@@ -73,7 +73,7 @@ impl Shard {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        self.turn(now, out, |shard, turn| shard.take_regexes(group, member, resolved, turn));
+        self.with_context(now, out, |shard, ctx| shard.take_regexes(group, member, resolved, ctx));
     }
 
     /// The consumer groups as readers see them: committed, or loaded.
@@ -108,12 +108,12 @@ impl Shard {
         self.consumers.get(group).is_some_and(|g| !joins || !g.is_empty())
     }
 
-    pub(crate) fn consumer_call(&mut self, token: Token, call: &Call, turn: &mut Turn<'_>) {
+    pub(crate) fn consumer_call(&mut self, token: Token, call: &Call, ctx: &mut GroupContext<'_>) {
         match call {
-            Call::Join(call) => self.classic_join(token, call, turn),
-            Call::Sync(call) => self.classic_sync(token, call, turn),
-            Call::Heartbeat(call) => self.classic_heartbeat(token, call, turn),
-            Call::Leave(call) => self.classic_leave(token, call, turn),
+            Call::Join(call) => self.classic_join(token, call, ctx),
+            Call::Sync(call) => self.classic_sync(token, call, ctx),
+            Call::Heartbeat(call) => self.classic_heartbeat(token, call, ctx),
+            Call::Leave(call) => self.classic_leave(token, call, ctx),
             _ => {}
         }
     }

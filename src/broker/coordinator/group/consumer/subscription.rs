@@ -10,7 +10,7 @@ use std::{
 use super::{
     calls::ResolvedRegexes,
     group::{ConsumerGroup, subscriptions},
-    heartbeat::Refused,
+    heartbeat::ApiError,
     member::{ConsumerMember, record},
     reconcile::topic_ids,
     records::{Change, GroupEpoch, Partitions, TargetEpoch},
@@ -20,11 +20,11 @@ use crate::{
     coordinator::group::{
         assignor::{Assignor, MemberSpec, Spec},
         calls::Effect,
+        context::{AfterAppend, GroupContext},
         records::Record,
         regexes,
         settings::ConsumerSettings,
         shard::Shard,
-        turn::{Then, Turn},
     },
 };
 
@@ -51,7 +51,7 @@ pub(crate) struct Joining<'a> {
 }
 
 impl Joining<'_> {
-    /// Writes what the member says, if it says something new; tells whether it names other topics.
+    /// Writes what the member sent, if it is new; returns whether it names other topics.
     pub(crate) fn subscription(&self, records: &mut Vec<Record>) -> bool {
         if self.updated != self.member {
             records.push(self.updated.subscription_record(&self.group.id));
@@ -85,8 +85,8 @@ impl Shard {
         &mut self,
         joining: &Joining<'_>,
         records: &mut Vec<Record>,
-        turn: &mut Turn<'_>,
-    ) -> Result<RegexChange, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<RegexChange, ApiError> {
         let Joining { group, member, updated } = joining;
         let (old, new) = (member.regex(), updated.regex());
         let mut change = RegexChange::None;
@@ -104,7 +104,7 @@ impl Shard {
                         let text = format!(
                             "SubscribedTopicRegex `{new}` is not a valid regular expression: {why}."
                         );
-                        Refused::new(ErrorCode::InvalidRegularExpression, text)
+                        ApiError::new(ErrorCode::InvalidRegularExpression, text)
                     })?;
                     must = true;
                 }
@@ -116,7 +116,7 @@ impl Shard {
         if (!must && group.regexes.is_empty()) || self.consumers.resolving.contains(&group.id) {
             return Ok(change);
         }
-        let now_ms = turn.now.wall_ms;
+        let now_ms = ctx.now.wall_ms;
         let last = group.resolved.values().next();
         let refreshed_ms = last.map(|r| r.timestamp_ms);
         // A time that lies ahead was noted under another clock, and is no reason to wait.
@@ -125,18 +125,18 @@ impl Shard {
             return Ok(change);
         }
         let wanted = group.regexes_with(member, updated);
-        let interval_ms = turn.settings.consumer.regex_refresh_interval_ms;
+        let interval_ms = ctx.settings.consumer.regex_refresh_interval_ms;
         must |= wanted.len() != group.resolved.len()
             || last.map_or(0, |r| r.version) < self.consumers.new_topics_at
             || refreshed_ms.is_none_or(|at| now_ms > at.saturating_add(interval_ms));
         if must && !wanted.is_empty() {
             self.consumers.resolving.insert(group.id.clone());
-            turn.out.push(Effect::ResolveRegexes {
+            ctx.out.push(Effect::ResolveRegexes {
                 group: group.id.clone(),
                 member: updated.id.clone(),
                 regexes: wanted.keys().cloned().collect(),
                 image: self.consumers.image.clone(),
-                sight: updated.client.sight.clone(),
+                topic_filter: updated.client.topic_filter.clone(),
             });
         }
         Ok(change)
@@ -148,7 +148,7 @@ impl Shard {
         id: &Arc<str>,
         member: &Arc<str>,
         resolved: ResolvedRegexes,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         self.consumers.resolving.remove(id);
         let Some(group) = self.consumers.get(id).cloned() else { return };
@@ -173,27 +173,27 @@ impl Shard {
             let epoch = group.epoch + 1;
             records.push(record(id, Change::Epoch(Some(GroupEpoch { epoch, metadata_hash }))));
             let why = "a regular expression stands for other topics";
-            self.consumers.rebalances(id, epoch, Some(member), why, turn);
-            self.consumers.refreshed(id, epoch, turn.now);
+            self.consumers.rebalances(id, epoch, Some(member), why, ctx);
+            self.consumers.refreshed(id, epoch, ctx.now);
         }
         if !records.is_empty() {
-            turn.append(records, Then::Nothing);
+            ctx.append(records, AfterAppend::Nothing);
         }
     }
 
     /// The group's epoch after a change of a member: one more if `bump`, or if the metadata of its
     /// topics changed.
-    pub(super) fn standing(
+    pub(super) fn next_epoch(
         &mut self,
         joining: &Joining<'_>,
         bump: bool,
         why: &'static str,
         records: &mut Vec<Record>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> i32 {
         let Joining { group, member, updated } = joining;
         let mut epoch = group.epoch;
-        if bump || self.consumers.must_refresh(&group.id, group.epoch, turn.now) {
+        if bump || self.consumers.must_refresh(&group.id, group.epoch, ctx.now) {
             let metadata_hash = self.consumers.metadata_hash(&group.topics_with(member, updated));
             if bump || metadata_hash != group.metadata_hash {
                 epoch += 1;
@@ -203,9 +203,9 @@ impl Shard {
                     true => (Some(&updated.id), why),
                     false => (None, "topics of the group changed"),
                 };
-                self.consumers.rebalances(&group.id, epoch, by, why, turn);
+                self.consumers.rebalances(&group.id, epoch, by, why, ctx);
             }
-            self.consumers.refreshed(&group.id, epoch, turn.now);
+            self.consumers.refreshed(&group.id, epoch, ctx.now);
             if group.has_topic_metadata_record {
                 records.push(record(&group.id, Change::TopicMetadata(None)));
             }
@@ -220,11 +220,11 @@ impl Shard {
         joining: &Joining<'_>,
         epoch: i32,
         records: &mut Vec<Record>,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let Joining { group, updated, .. } = joining;
-        let interval_ms = self.consumers.assignment_interval_ms(&group.id, turn.settings);
-        let now_ms = turn.now.wall_ms;
+        let interval_ms = self.consumers.assignment_interval_ms(&group.id, ctx.settings);
+        let now_ms = ctx.now.wall_ms;
         // If the clock was set back since the last target, the group does not wait for it to catch
         // up.
         let may = group.target_ms == 0
@@ -233,7 +233,7 @@ impl Shard {
         if group.target_epoch >= epoch || !may {
             return (group.target_epoch, group.target_of(updated));
         }
-        let assignor = joining.assignor(&turn.settings.consumer);
+        let assignor = joining.assignor(&ctx.settings.consumer);
         let spec = self.spec(joining);
         let shares = assignor.assign(&spec);
         let mut own = Arc::default();
@@ -247,7 +247,7 @@ impl Shard {
                 own = share;
             }
         }
-        let target = TargetEpoch { epoch, timestamp_ms: turn.now.wall_ms };
+        let target = TargetEpoch { epoch, timestamp_ms: ctx.now.wall_ms };
         records.push(record(&group.id, Change::TargetEpoch(Some(target))));
         (epoch, own)
     }

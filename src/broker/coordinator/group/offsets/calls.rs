@@ -1,4 +1,4 @@
-//! What is asked about committed offsets, and answered; and what transactions write of them.
+//! Calls and replies for committed offsets, and what transactions write of them.
 //! Synchronous.
 
 use std::sync::Arc;
@@ -76,7 +76,7 @@ pub enum TxnWrite {
 }
 
 impl TxnWrite {
-    /// What the log is told about it.
+    /// Its origin, as passed to the log.
     #[must_use]
     pub const fn origin(&self) -> Origin {
         match self {
@@ -115,17 +115,17 @@ pub struct CommitPartition {
 pub struct FetchCall {
     /// May be empty.
     pub group: Arc<str>,
-    /// The member that asks, by the version that says so.
+    /// The requesting member, in versions that carry it.
     pub member_id: Option<Arc<str>>,
     /// The epoch it is at; -1 if it does not say.
     pub member_epoch: i32,
     /// `None`: all that the group has.
     pub topics: Option<Vec<FetchTopic>>,
-    /// Read what was written last and answer once that is committed (KIP-447).
+    /// Read what was written last and reply once that is committed (KIP-447).
     pub require_stable: bool,
 }
 
-/// The partitions of one topic whose offsets are asked for.
+/// The partitions of one topic whose offsets are requested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchTopic {
     /// The topic's name.
@@ -148,7 +148,7 @@ pub struct DeleteOffsetsCall {
 /// A code for each partition, in the order they were named.
 pub type Codes = Vec<(PartitionId, ErrorCode)>;
 
-/// The answer to OffsetCommit.
+/// The reply to OffsetCommit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommitReply {
     /// Stands for every partition if set; `topics` is then empty.
@@ -158,24 +158,24 @@ pub struct CommitReply {
 }
 
 impl CommitReply {
-    /// A refusal; or, with no error, that there was nothing to commit.
+    /// A rejection; or, with no error, that there was nothing to commit.
     #[must_use]
     pub const fn error(error: ErrorCode) -> Self {
         Self { error, topics: Vec::new() }
     }
 }
 
-/// The answer to OffsetFetch for one group.
+/// The reply to OffsetFetch for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchReply {
     /// Of the group as a whole.
     pub error: ErrorCode,
-    /// What was asked for, in order; or all, by topic name and partition.
+    /// What was requested, in order; or all, by topic name and partition.
     pub topics: Vec<FetchedTopic>,
 }
 
 impl FetchReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode) -> Self {
         Self { error, topics: Vec::new() }
@@ -187,7 +187,7 @@ impl FetchReply {
 pub struct FetchedTopic {
     /// The topic's name.
     pub name: Arc<str>,
-    /// As asked; zero when all were asked for.
+    /// As requested; zero when all were requested.
     pub topic_id: Uuid,
     /// Its partitions.
     pub partitions: Vec<FetchedPartition>,
@@ -208,7 +208,7 @@ pub struct FetchedPartition {
     pub error: ErrorCode,
 }
 
-/// The answer to OffsetDelete.
+/// The reply to OffsetDelete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteOffsetsReply {
     /// Of the request as a whole; `topics` is then empty.
@@ -218,7 +218,7 @@ pub struct DeleteOffsetsReply {
 }
 
 impl DeleteOffsetsReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode) -> Self {
         Self { error, topics: Vec::new() }

@@ -21,11 +21,11 @@ use crate::{
         group::{
             calls::Reply,
             consumer::groups::accept_fetch,
+            context::GroupContext,
             records::{OffsetAndMetadata, Record},
             settings::Settings,
             shard::{Shard, finish},
             streams::commits as streams,
-            turn::Turn,
         },
         runtime::calls::Token,
     },
@@ -84,7 +84,7 @@ impl Offsets {
         FetchReply { error: ErrorCode::None, topics }
     }
 
-    /// Tombstones of what is asked for and exists. Offsets of topics that members read stay.
+    /// Tombstones of what is requested and exists. Offsets of topics that members read stay.
     pub(crate) fn delete(
         &self,
         call: &DeleteOffsetsCall,
@@ -133,9 +133,9 @@ impl Offsets {
 }
 
 impl Shard {
-    pub(crate) fn commit(&mut self, token: Token, call: &CommitCall, turn: &mut Turn<'_>) {
+    pub(crate) fn commit(&mut self, token: Token, call: &CommitCall, ctx: &mut GroupContext<'_>) {
         let accepted = match self.groups.get_mut(&call.group) {
-            Some(group) => group.accept_commit(call, turn),
+            Some(group) => group.accept_commit(call, ctx),
             None if self.consumers.has(&call.group) => self.consumers.accept_commit(call),
             None if self.streams.has(&call.group) => {
                 streams::accept_commit(&self.streams.groups, call, false)
@@ -148,14 +148,14 @@ impl Shard {
         self.arm(&call.group);
         match accepted {
             Ok(()) => {
-                let (records, reply) = commit(call, turn.now, turn.settings);
-                finish(records, token, Reply::Commit(reply), turn);
+                let (records, reply) = commit(call, ctx.now, ctx.settings);
+                finish(records, token, Reply::Commit(reply), ctx);
             }
-            Err(error) => turn.reply(token, Reply::Commit(CommitReply::error(error))),
+            Err(error) => ctx.reply(token, Reply::Commit(CommitReply::error(error))),
         }
     }
 
-    pub(crate) fn fetch(&mut self, token: Token, call: &FetchCall, turn: &mut Turn<'_>) {
+    pub(crate) fn fetch(&mut self, token: Token, call: &FetchCall, ctx: &mut GroupContext<'_>) {
         let accepted = accept_fetch(self.committed_consumers(), call)
             .and_then(|()| streams::accept_fetch(self.committed_streams(), call));
         let image = &self.consumers.image;
@@ -163,16 +163,16 @@ impl Shard {
             Err(error) => FetchReply::error(error),
             Ok(()) if call.require_stable => {
                 let reply = Reply::Fetch(self.txns.stable(call, self.offsets.fetch(call, image)));
-                return self.reply_after_writes(token, reply, turn);
+                return self.reply_after_writes(token, reply, ctx);
             }
             Ok(()) => self.pending.front().map_or(&self.offsets, |p| &p.before).fetch(call, image),
         };
         let reply = Reply::Fetch(reply);
         match self.pending.front_mut() {
             Some(above) if above.loaded.contains(&call.group) => {
-                above.reply_after(token, reply, turn);
+                above.reply_after(token, reply, ctx);
             }
-            _ => turn.reply(token, reply),
+            _ => ctx.reply(token, reply),
         }
     }
 
@@ -180,16 +180,16 @@ impl Shard {
         &mut self,
         token: Token,
         call: &DeleteOffsetsCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         match self.offset_owner(&call.group) {
             Ok(group) => {
                 let (mut records, reply) = self.offsets.delete(call, group);
                 self.txns.delete_named(&call.group, &reply, &mut records);
-                finish(records, token, Reply::DeleteOffsets(reply), turn);
+                finish(records, token, Reply::DeleteOffsets(reply), ctx);
             }
             Err(error) => {
-                turn.reply(token, Reply::DeleteOffsets(DeleteOffsetsReply::error(error)));
+                ctx.reply(token, Reply::DeleteOffsets(DeleteOffsetsReply::error(error)));
             }
         }
     }
@@ -207,7 +207,7 @@ impl Shard {
     }
 }
 
-/// The records of a commit that was let in, and its answer.
+/// The records of a commit that was accepted, and its reply.
 pub(crate) fn commit(
     call: &CommitCall,
     now: Now,
@@ -248,20 +248,24 @@ fn is_longer(s: &str, max: usize) -> bool {
     s.len() > max && s.encode_utf16().count() > max
 }
 
-fn fetch_topic(offsets: Option<&GroupOffsets>, asked: &FetchTopic, image: &Image) -> FetchedTopic {
+fn fetch_topic(
+    offsets: Option<&GroupOffsets>,
+    requested: &FetchTopic,
+    image: &Image,
+) -> FetchedTopic {
     let one = |partition: &PartitionId| {
-        let key = (asked.name.clone(), *partition);
+        let key = (requested.name.clone(), *partition);
         // An offset of another incarnation of the topic means nothing in this one.
-        let same = |v: &&OffsetAndMetadata| match asked.topic_id.is_zero() {
-            true => !is_of_another_topic(&asked.name, v, image),
-            false => v.topic_id.is_zero() || v.topic_id == asked.topic_id,
+        let same = |v: &&OffsetAndMetadata| match requested.topic_id.is_zero() {
+            true => !is_of_another_topic(&requested.name, v, image),
+            false => v.topic_id.is_zero() || v.topic_id == requested.topic_id,
         };
         fetched(*partition, offsets.and_then(|o| o.get(&key)).filter(same))
     };
     FetchedTopic {
-        name: asked.name.clone(),
-        topic_id: asked.topic_id,
-        partitions: asked.partitions.iter().map(one).collect(),
+        name: requested.name.clone(),
+        topic_id: requested.topic_id,
+        partitions: requested.partitions.iter().map(one).collect(),
     }
 }
 

@@ -14,9 +14,9 @@ use super::commits::tombstone;
 use crate::{
     base::{Now, Uuid},
     coordinator::group::{
+        context::{AfterAppend, GroupContext},
         records::{OffsetAndMetadata, Record},
         shard::Shard,
-        turn::{Then, Turn},
     },
     metadata::{
         Image,
@@ -38,7 +38,7 @@ pub(crate) fn is_kept(topic: &str) -> bool {
 }
 
 /// The topic that an offset was committed to. Old clients and old logs do not say its id.
-fn owner(name: &Arc<str>, said: Uuid, gone: &[(Arc<str>, Uuid)], image: &Image) -> Option<Uuid> {
+fn owner(name: &Arc<str>, given: Uuid, gone: &[(Arc<str>, Uuid)], image: &Image) -> Option<Uuid> {
     if let Some(id) = name.strip_prefix(PREFIX) {
         return id.parse().ok();
     }
@@ -47,7 +47,7 @@ fn owner(name: &Arc<str>, said: Uuid, gone: &[(Arc<str>, Uuid)], image: &Image) 
         let kept = image.management().deleted().values().map(|kept| &kept.topic);
         Some(kept.filter(|topic| topic.name == *name).max_by_key(|topic| topic.deleted_ms)?.id)
     };
-    let known = Some(said).filter(|id| !id.is_zero()).or_else(just_deleted);
+    let known = Some(given).filter(|id| !id.is_zero()).or_else(just_deleted);
     known.or_else(|| image.topics().id_of(name)).or_else(last_deleted)
 }
 
@@ -131,8 +131,8 @@ impl Shard {
     }
 
     /// Catches up on what was deleted or restored while this shard had no coordinator.
-    pub(crate) fn follow_deleted_topics(&mut self, turn: &mut Turn<'_>) {
-        let mut records = self.topics_deleted(&[], turn.now);
+    pub(crate) fn follow_deleted_topics(&mut self, ctx: &mut GroupContext<'_>) {
+        let mut records = self.topics_deleted(&[], ctx.now);
 
         // First, so that a restored offset replaces the tombstone of its key.
         let image = &self.consumers.image;
@@ -141,7 +141,7 @@ impl Shard {
         }
 
         if !records.is_empty() {
-            turn.append(records, Then::Nothing);
+            ctx.append(records, AfterAppend::Nothing);
         }
     }
 

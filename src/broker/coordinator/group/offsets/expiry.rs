@@ -6,10 +6,10 @@ use super::commits::{Offsets, tombstone};
 use crate::{
     base::Now,
     coordinator::group::{
+        context::{AfterAppend, GroupContext},
         records::{OffsetAndMetadata, Record},
         settings::Settings,
         shard::Shard,
-        turn::{Then, Turn},
     },
 };
 
@@ -26,7 +26,7 @@ pub(crate) trait Owner {
 }
 
 impl Offsets {
-    /// Adds tombstones of what has expired in `group`; tells whether nothing else is left.
+    /// Adds tombstones of what has expired in `group`; returns whether nothing else is left.
     /// Retention does not start before `empty_since`.
     pub(crate) fn expire(
         &self,
@@ -55,41 +55,41 @@ impl Offsets {
 
 impl Shard {
     /// Removes offsets that have expired and groups with nothing left.
-    pub(crate) fn sweep(&mut self, turn: &mut Turn<'_>) {
-        let interval_ms = turn.settings.retention_check_interval_ms;
-        self.sweep_at = turn.now.mono.after_ms(interval_ms);
-        self.prune_untold();
+    pub(crate) fn sweep(&mut self, ctx: &mut GroupContext<'_>) {
+        let interval_ms = ctx.settings.retention_check_interval_ms;
+        self.sweep_at = ctx.now.mono.after_ms(interval_ms);
+        self.prune_unsent();
         if self.consumers.image.holds_deletion() {
             return;
         }
         let mut records = Vec::new();
         for group in self.groups.values() {
             let from = records.len();
-            let bare = self.offsets.expire(group, None, turn.now, turn.settings, &mut records);
+            let bare = self.offsets.expire(group, None, ctx.now, ctx.settings, &mut records);
             let bare = self.txns.spare(&group.id, &mut records, from) && bare;
             // A client that was given a member id will join with it.
             if bare && group.is_empty() && group.pending_joins.is_empty() {
                 records.push(Record::Group { group: group.id.clone(), value: None });
             }
         }
-        self.sweep_consumers(turn, &mut records);
+        self.sweep_consumers(ctx, &mut records);
         if !records.is_empty() {
-            turn.append(records, Then::Nothing);
+            ctx.append(records, AfterAppend::Nothing);
         }
     }
 
     /// Adds tombstones of what has expired in consumer groups, and of groups with nothing left.
-    fn sweep_consumers(&mut self, turn: &Turn<'_>, records: &mut Vec<Record>) {
+    fn sweep_consumers(&mut self, ctx: &GroupContext<'_>, records: &mut Vec<Record>) {
         for group in self.consumers.groups.values() {
             let from = records.len();
             let empty_since = self.changed_ms.get(&group.id).copied().filter(|_| group.is_empty());
-            let bare = self.offsets.expire(&**group, empty_since, turn.now, turn.settings, records);
+            let bare = self.offsets.expire(&**group, empty_since, ctx.now, ctx.settings, records);
             let bare = self.txns.spare(&group.id, records, from) && bare;
             if bare && group.is_empty() {
                 records.extend(group.tombstones(None));
             }
         }
-        self.sweep_streams(turn, records);
+        self.sweep_streams(ctx, records);
         let (shares, streams) = (&self.shares, &self.streams);
         self.changed_ms.retain(|id, _| self.consumers.has(id) || streams.has(id));
         self.consumers.forget_unknown(|id| shares.has(id) || streams.has(id));

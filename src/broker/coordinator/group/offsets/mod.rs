@@ -3,9 +3,9 @@
 //! `commits` are offsets that count, `transactions` those that wait for the end of a transaction,
 //! `expiry` says how long they live.
 //!
-//! Invariants: which of two commits of a partition is newer is told by the order of their records.
-//! An offset that is pending keeps its group, and is neither expired nor told to who wants stable
-//! ones.
+//! Invariants: which of two commits of a partition is newer follows from the order of their
+//! records. An offset that is pending keeps its group, and is neither expired nor returned to a
+//! fetch of stable ones.
 //!
 //! Does not know members: groups say which commits are let in, and which topics are read.
 

@@ -2,7 +2,7 @@
 //! transaction, which makes them count or drops them (`OffsetMetadataManager`, KIP-98, KIP-447).
 //! Synchronous.
 //!
-//! Which of two commits of one partition is newer is told by the order of their records, not of the
+//! Which of two commits of one partition is newer follows from the order of the records, not of the
 //! markers: a plain commit that came after a pending one outlives it.
 
 use std::{
@@ -22,10 +22,10 @@ use crate::{
         group::{
             calls::{Effect, Reply},
             classic::group::ClassicGroup,
+            context::{AfterAppend, GroupContext},
             records::{OffsetAndMetadata, Record},
             shard::Shard,
             streams::commits as streams,
-            turn::{Then, Turn},
         },
         runtime::{
             calls::{Ticket, Token},
@@ -58,7 +58,7 @@ pub(crate) struct TxnOffsets {
     /// What [`TxnOffsets::rename`] gave, until it is appended.
     pub(super) renamed: Vec<TxnWrite>,
     open: BTreeMap<Key, Open>,
-    writing: BTreeMap<Ticket, (TxnWrite, Then)>,
+    writing: BTreeMap<Ticket, (TxnWrite, AfterAppend)>,
 }
 
 impl TxnOffsets {
@@ -187,7 +187,7 @@ impl TxnOffsets {
     }
 
     /// Removes from `records`, from index `from` on, the tombstones of partitions with a pending
-    /// offset: these do not expire. Tells whether `group` has nothing pending.
+    /// offset: these do not expire. Returns whether `group` has nothing pending.
     pub(crate) fn spare(&self, group: &Arc<str>, records: &mut Vec<Record>, from: usize) -> bool {
         if !self.has_group(group) {
             return true;
@@ -226,7 +226,7 @@ impl TxnOffsets {
         }
     }
 
-    /// As [`TxnOffsets::delete`], for the partitions that OffsetDelete answers without an error.
+    /// As [`TxnOffsets::delete`], for the partitions that OffsetDelete reports without an error.
     pub(super) fn delete_named(
         &self,
         group: &Arc<str>,
@@ -266,7 +266,7 @@ impl TxnOffsets {
     }
 
     /// What waits for appends that have no result yet; for the end of the shard.
-    pub(crate) fn take_waiting(&mut self) -> impl Iterator<Item = Then> {
+    pub(crate) fn take_waiting(&mut self) -> impl Iterator<Item = AfterAppend> {
         std::mem::take(&mut self.writing).into_values().map(|(_, then)| then)
     }
 }
@@ -326,7 +326,12 @@ impl Shard {
         }
     }
 
-    pub(crate) fn txn_commit(&mut self, token: Token, call: &TxnCommitCall, turn: &mut Turn<'_>) {
+    pub(crate) fn txn_commit(
+        &mut self,
+        token: Token,
+        call: &TxnCommitCall,
+        ctx: &mut GroupContext<'_>,
+    ) {
         let accepted = match self.groups.get(&call.commit.group) {
             Some(group) => group.accept_txn_commit(call),
             None if self.consumers.has(&call.commit.group) => {
@@ -340,12 +345,12 @@ impl Shard {
             None => Err(ErrorCode::IllegalGeneration),
         };
         if let Err(error) = accepted {
-            return turn.reply(token, Reply::Commit(CommitReply::error(error)));
+            return ctx.reply(token, Reply::Commit(CommitReply::error(error)));
         }
-        let (records, reply) = commits::commit(&call.commit, turn.now, turn.settings);
+        let (records, reply) = commits::commit(&call.commit, ctx.now, ctx.settings);
         let reply = Reply::Commit(reply);
         if records.is_empty() {
-            return turn.reply(token, reply);
+            return ctx.reply(token, reply);
         }
         let write = TxnWrite::Offsets {
             producer_id: call.producer_id,
@@ -353,27 +358,27 @@ impl Shard {
             guard: call.guard,
             records: records.into(),
         };
-        self.write_in_txn(write, Then::Replies(vec![(token, reply)]), turn);
+        self.write_in_txn(write, AfterAppend::Replies(vec![(token, reply)]), ctx);
     }
 
-    pub(crate) fn end_txn(&mut self, token: Token, call: EndTxnCall, turn: &mut Turn<'_>) {
+    pub(crate) fn end_txn(&mut self, token: Token, call: EndTxnCall, ctx: &mut GroupContext<'_>) {
         let reply = Reply::EndTxn(ErrorCode::None);
-        self.write_in_txn(TxnWrite::End(call), Then::Replies(vec![(token, reply)]), turn);
+        self.write_in_txn(TxnWrite::End(call), AfterAppend::Replies(vec![(token, reply)]), ctx);
     }
 
     /// Appends the renamed pending offsets once the plain records of that change are in the log: a
     /// plain commit that came later would override them.
-    pub(crate) fn write_renamed(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn write_renamed(&mut self, ctx: &mut GroupContext<'_>) {
         if self.writing.is_empty() {
             for write in std::mem::take(&mut self.txns.renamed) {
-                self.write_in_txn(write, Then::Nothing, turn);
+                self.write_in_txn(write, AfterAppend::Nothing, ctx);
             }
         }
     }
 
-    fn write_in_txn(&mut self, write: TxnWrite, then: Then, turn: &mut Turn<'_>) {
+    fn write_in_txn(&mut self, write: TxnWrite, then: AfterAppend, ctx: &mut GroupContext<'_>) {
         let ticket = self.take_ticket();
-        turn.out.push(Effect::AppendInTxn { ticket, write: write.clone() });
+        ctx.out.push(Effect::AppendInTxn { ticket, write: write.clone() });
         self.txns.writing.insert(ticket, (write, then));
     }
 
@@ -382,18 +387,18 @@ impl Shard {
         &mut self,
         ticket: Ticket,
         result: Result<Appended, ErrorCode>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let Some((write, then)) = self.txns.writing.remove(&ticket) else { return };
         let at = match result {
             Ok(at) => at,
-            Err(error) => return self.settle(then, Err(error), turn),
+            Err(error) => return self.settle(then, Err(error), ctx),
         };
-        self.take_written(at, then, turn, |shard, turn| match &write {
+        self.take_written(at, then, ctx, |shard, ctx| match &write {
             TxnWrite::Offsets { producer_id, producer_epoch, records, .. } => {
                 shard.txns.note_epoch(*producer_id, *producer_epoch);
                 for record in &**records {
-                    shard.take_in_txn(*producer_id, record, turn.now);
+                    shard.take_in_txn(*producer_id, record, ctx.now);
                 }
             }
             TxnWrite::End(call) => shard.take_end_txn(call.producer_id, call.commit),

@@ -1,4 +1,4 @@
-//! What share groups are asked and answer (KIP-932), beside the calls of other groups. Synchronous.
+//! Calls and replies of share groups (KIP-932), beside those of other groups. Synchronous.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,7 +12,7 @@ use crate::{
 pub struct ShareHeartbeatCall {
     /// Not empty.
     pub group: Arc<str>,
-    /// The client that asks.
+    /// The requesting client.
     pub client: Client,
     /// Made by the client; not empty.
     pub member_id: Arc<str>,
@@ -24,7 +24,7 @@ pub struct ShareHeartbeatCall {
     pub topics: Option<BTreeSet<Arc<str>>>,
 }
 
-/// The answer to ShareGroupHeartbeat.
+/// The reply to ShareGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareHeartbeatReply {
     /// `None` if the member is in.
@@ -42,7 +42,7 @@ pub struct ShareHeartbeatReply {
 }
 
 impl ShareHeartbeatReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode, message: Option<String>) -> Self {
         Self {
@@ -97,7 +97,7 @@ pub struct AlterShareOffsetsCall {
     pub offsets: Vec<(Uuid, PartitionId, Offset)>,
 }
 
-/// The answer to AlterShareGroupOffsets.
+/// The reply to AlterShareGroupOffsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterShareOffsetsReply {
     /// Of the request as a whole; `codes` is then empty.
@@ -109,7 +109,7 @@ pub struct AlterShareOffsetsReply {
 }
 
 impl AlterShareOffsetsReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode, message: Option<String>) -> Self {
         Self { error, message, codes: Vec::new() }
@@ -140,7 +140,7 @@ pub struct DeleteShareOffsetsReply {
 }
 
 impl DeleteShareOffsetsReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub const fn error(error: ErrorCode, message: Option<String>) -> Self {
         Self { error, message, topics: Vec::new() }
@@ -151,7 +151,7 @@ impl DeleteShareOffsetsReply {
 /// forget first, or why it cannot be.
 pub type ShareDeletions = Vec<(Arc<str>, Result<Partitions, ErrorCode>)>;
 
-/// Partitions that the share coordinators are asked to set anew, for
+/// Partitions that the share coordinators are to reinitialize, for
 /// [`crate::coordinator::group::shard::Shard::shares_initialized`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareInitialization {

@@ -32,7 +32,7 @@ pub(crate) const LEAVE_EPOCH: i32 = -1;
 pub(crate) struct ShareMember {
     pub(crate) id: Arc<str>,
     pub(crate) epoch: i32,
-    /// A call in this epoch is let in too: the answer that told the next one may be lost.
+    /// A call in this epoch is accepted too: the response with the next one may be lost.
     pub(crate) previous_epoch: i32,
     pub(crate) rack: Option<Arc<str>>,
     pub(crate) client: Client,

@@ -1,5 +1,5 @@
 //! How a shard holds its share groups: what is in memory of them, loading, metadata, deletion, what
-//! readers see. What members do stands in `heartbeat`, what the share coordinators are asked in
+//! readers see. What members do is in `heartbeat`, requests to the share coordinators in
 //! `state`. The index by topic, hashes of topics and the timers are those of the consumer groups:
 //! an id belongs to one group of one kind. Synchronous.
 
@@ -27,11 +27,11 @@ use crate::{
                 groups::{ConsumerGroups, Timer},
                 records::Partitions,
             },
+            context::GroupContext,
             offsets::calls::CommitReply,
             records::Record,
             settings::Settings,
             shard::Shard,
-            turn::Turn,
         },
         runtime::calls::Token,
     },
@@ -48,7 +48,7 @@ pub(crate) struct ShareGroups {
     /// Groups that have nothing to initialize and nothing new to assign, as of the current
     /// metadata: their heartbeats need not look for either.
     pub(crate) settled: BTreeSet<Arc<str>>,
-    /// What the share coordinators are asked, or will be once a record is committed.
+    /// Requests to the share coordinators: sent, or due once a record is committed.
     pub(super) works: BTreeMap<u64, Work>,
     pub(super) next_work: u64,
     /// The partitions in `works`, by group.
@@ -139,13 +139,13 @@ impl Shard {
     }
 
     /// All records are replayed: sessions begin.
-    pub(crate) fn shares_loaded(&mut self, turn: &Turn<'_>) {
+    pub(crate) fn shares_loaded(&mut self, ctx: &GroupContext<'_>) {
         let groups = self.shares.groups.clone();
         for group in groups.values() {
-            let ms = self.consumers.share_session_timeout_ms(&group.id, turn.settings);
+            let ms = self.consumers.share_session_timeout_ms(&group.id, ctx.settings);
             for member in group.members.keys() {
-                self.consumers.start(&group.id, member, Timer::Session, ms, turn.now);
-                self.untold.insert((group.id.clone(), member.clone()));
+                self.consumers.start(&group.id, member, Timer::Session, ms, ctx.now);
+                self.unsent.insert((group.id.clone(), member.clone()));
             }
         }
     }
@@ -186,14 +186,14 @@ impl Shard {
 
     // Calls.
 
-    pub(crate) fn share_call(&mut self, token: Token, call: Call, turn: &mut Turn<'_>) {
+    pub(crate) fn share_call(&mut self, token: Token, call: Call, ctx: &mut GroupContext<'_>) {
         match call {
-            Call::ShareHeartbeat(call) => self.share_heartbeat(token, &call, turn),
-            Call::AlterShareOffsets(call) => self.alter_share_offsets(token, call, turn),
-            Call::BeginShareDeletions(groups) => self.begin_share_deletions(token, groups, turn),
-            Call::DeleteShareOffsets(call) => self.delete_share_offsets(token, &call, turn),
+            Call::ShareHeartbeat(call) => self.share_heartbeat(token, &call, ctx),
+            Call::AlterShareOffsets(call) => self.alter_share_offsets(token, call, ctx),
+            Call::BeginShareDeletions(groups) => self.begin_share_deletions(token, groups, ctx),
+            Call::DeleteShareOffsets(call) => self.delete_share_offsets(token, &call, ctx),
             Call::ShareOffsetsDeleted(group, topics) => {
-                self.share_offsets_deleted(token, &group, &topics, turn);
+                self.share_offsets_deleted(token, &group, &topics, ctx);
             }
             _ => {}
         }

@@ -23,12 +23,12 @@ use crate::{
             consumer::{
                 group::SubscribedTopics,
                 groups::Timer,
-                heartbeat::{self, Refused},
+                heartbeat::{self, ApiError},
                 records::{GroupEpoch, Partitions, TargetEpoch},
             },
+            context::{AfterAppend, GroupContext},
             records::Record,
             shard::Shard,
-            turn::{Then, Turn},
         },
         runtime::calls::Token,
     },
@@ -47,15 +47,15 @@ impl Shard {
         &mut self,
         token: Token,
         call: &ShareHeartbeatCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let done = match call.epoch {
-            LEAVE_EPOCH => self.share_leave(token, call, turn),
-            _ => self.share_beat(token, call, turn),
+            LEAVE_EPOCH => self.share_leave(token, call, ctx),
+            _ => self.share_beat(token, call, ctx),
         };
-        if let Err(Refused { error, message }) = done {
+        if let Err(ApiError { error, message }) = done {
             let reply = ShareHeartbeatReply::error(error, message);
-            turn.reply(token, Reply::ShareHeartbeat(reply));
+            ctx.reply(token, Reply::ShareHeartbeat(reply));
         }
     }
 
@@ -63,19 +63,19 @@ impl Shard {
         &mut self,
         token: Token,
         call: &ShareHeartbeatCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<(), Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<(), ApiError> {
         let joins = call.epoch == 0;
-        let not_found = |text| Refused::new(ErrorCode::GroupIdNotFound, text);
+        let not_found = |text| ApiError::new(ErrorCode::GroupIdNotFound, text);
         let group = match self.share_group(&call.group).map_err(not_found)? {
             Some(group) => group,
             None if joins => Arc::new(ShareGroup::new(call.group.clone())),
             None => return Err(not_found(format!("Share group {} not found.", call.group))),
         };
         let known = group.members.get(&call.member_id);
-        let max = turn.settings.share.max_size;
+        let max = ctx.settings.share.max_size;
         if group.members.len() >= max && known.is_none() {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ErrorCode::GroupMaxSizeReached,
                 format!("The share group has reached its maximum capacity of {max} members."),
             ));
@@ -106,17 +106,17 @@ impl Shard {
             }
         };
         let beat = Beat { group: &group, updated: &updated, topics };
-        let (epoch, bumped) = self.share_epoch(&beat, subscribes, joins, &mut records, turn);
-        let (target_epoch, target) = self.share_target(&beat, epoch, &mut records, turn);
+        let (epoch, bumped) = self.share_epoch(&beat, subscribes, joins, &mut records, ctx);
+        let (target_epoch, target) = self.share_target(&beat, epoch, &mut records, ctx);
         let next = self.share_reconcile(&updated, target_epoch, &target, bumped);
         if next != updated {
             records.push(next.current_record(&group.id));
         }
-        let timeout = self.consumers.share_session_timeout_ms(&group.id, turn.settings);
-        self.consumers.start(&group.id, &next.id, Timer::Session, timeout, turn.now);
-        let is_untold = self.take_untold(&group.id, &next.id);
+        let timeout = self.consumers.share_session_timeout_ms(&group.id, ctx.settings);
+        self.consumers.start(&group.id, &next.id, Timer::Session, timeout, ctx.now);
+        let needs_assignment = self.take_unsent(&group.id, &next.id);
         let assigned =
-            joins || is_untold || call.topics.is_some() || next.assigned != member.assigned;
+            joins || needs_assignment || call.topics.is_some() || next.assigned != member.assigned;
         let reply = Reply::ShareHeartbeat(ShareHeartbeatReply {
             error: ErrorCode::None,
             message: None,
@@ -124,10 +124,10 @@ impl Shard {
             epoch: next.epoch,
             heartbeat_interval_ms: self
                 .consumers
-                .share_heartbeat_interval_ms(&group.id, turn.settings),
+                .share_heartbeat_interval_ms(&group.id, ctx.settings),
             assignment: assigned.then(|| next.assigned.clone()),
         });
-        self.initialize_missing(&group, topics, epoch, records, (token, reply), turn);
+        self.initialize_missing(&group, topics, epoch, records, (token, reply), ctx);
         Ok(())
     }
 
@@ -139,7 +139,7 @@ impl Shard {
         subscribes: bool,
         joins: bool,
         records: &mut Vec<Record>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> (i32, bool) {
         let group = beat.group;
         let mut why = match (subscribes, joins) {
@@ -151,7 +151,7 @@ impl Shard {
         if why.is_none() && waits {
             why = Some("share partitions were initialized");
         }
-        if why.is_none() && !self.consumers.must_refresh(&group.id, group.epoch, turn.now) {
+        if why.is_none() && !self.consumers.must_refresh(&group.id, group.epoch, ctx.now) {
             return (group.epoch, false);
         }
         let metadata_hash = self.consumers.metadata_hash(beat.topics);
@@ -163,9 +163,9 @@ impl Shard {
         if let Some(why) = why {
             let change = ShareChange::Epoch(Some(GroupEpoch { epoch, metadata_hash }));
             records.push(record(&group.id, change));
-            self.consumers.rebalances(&group.id, epoch, by, why, turn);
+            self.consumers.rebalances(&group.id, epoch, by, why, ctx);
         }
-        self.consumers.refreshed(&group.id, epoch, turn.now);
+        self.consumers.refreshed(&group.id, epoch, ctx.now);
         (epoch, why.is_some())
     }
 
@@ -196,12 +196,12 @@ impl Shard {
         beat: &Beat<'_>,
         epoch: i32,
         records: &mut Vec<Record>,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let Beat { group, updated, topics } = beat;
-        let interval_ms = self.consumers.share_assignment_interval_ms(&group.id, turn.settings);
+        let interval_ms = self.consumers.share_assignment_interval_ms(&group.id, ctx.settings);
         let may = group.target_ms == 0
-            || turn.now.wall_ms >= group.target_ms.saturating_add(i64::from(interval_ms));
+            || ctx.now.wall_ms >= group.target_ms.saturating_add(i64::from(interval_ms));
         if group.target_epoch >= epoch || !may {
             return (group.target_epoch, group.target(&updated.id));
         }
@@ -236,7 +236,7 @@ impl Shard {
                 own = share;
             }
         }
-        let target = TargetEpoch { epoch, timestamp_ms: turn.now.wall_ms };
+        let target = TargetEpoch { epoch, timestamp_ms: ctx.now.wall_ms };
         records.push(record(&group.id, ShareChange::TargetEpoch(Some(target))));
         (epoch, own)
     }
@@ -276,14 +276,14 @@ impl Shard {
         &mut self,
         token: Token,
         call: &ShareHeartbeatCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<(), Refused> {
-        let not_found = |text| Refused::new(ErrorCode::GroupIdNotFound, text);
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<(), ApiError> {
+        let not_found = |text| ApiError::new(ErrorCode::GroupIdNotFound, text);
         let group = self.share_group(&call.group).map_err(not_found)?;
         let group = group.ok_or_else(|| not_found(format!("Group {} not found.", call.group)))?;
         let member = group.members.get(&call.member_id).cloned();
         let member = member.ok_or_else(|| unknown_member(&call.member_id, &group.id))?;
-        let records = self.fence_shares(&group, &[member], "the member left", turn);
+        let records = self.fence_shares(&group, &[member], "the member left", ctx);
         let reply = Reply::ShareHeartbeat(ShareHeartbeatReply {
             error: ErrorCode::None,
             message: None,
@@ -292,7 +292,7 @@ impl Shard {
             heartbeat_interval_ms: 0,
             assignment: None,
         });
-        self.conclude(records, token, reply, turn);
+        self.conclude(records, token, reply, ctx);
         Ok(())
     }
 
@@ -301,14 +301,14 @@ impl Shard {
         &mut self,
         id: &str,
         members: &BTreeSet<Arc<str>>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let Some(group) = self.shares.get(id).cloned() else { return };
         let members: Vec<_> =
             members.iter().filter_map(|id| group.members.get(id)).cloned().collect();
-        let records = self.fence_shares(&group, &members, Timer::Session.why(), turn);
+        let records = self.fence_shares(&group, &members, Timer::Session.why(), ctx);
         if !records.is_empty() {
-            turn.append(records, Then::Nothing);
+            ctx.append(records, AfterAppend::Nothing);
         }
     }
 
@@ -318,7 +318,7 @@ impl Shard {
         group: &ShareGroup,
         members: &[Arc<ShareMember>],
         why: &'static str,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> Vec<Record> {
         let Some(first) = members.first() else { return Vec::new() };
         let mut records = Vec::new();
@@ -337,34 +337,34 @@ impl Shard {
             let target = TargetEpoch { epoch, timestamp_ms: 0 };
             records.push(record(&group.id, ShareChange::TargetEpoch(Some(target))));
         }
-        self.consumers.rebalances(&group.id, epoch, Some(&first.id), why, turn);
+        self.consumers.rebalances(&group.id, epoch, Some(&first.id), why, ctx);
         records
     }
 }
 
-fn unknown_member(member: &str, group: &str) -> Refused {
+fn unknown_member(member: &str, group: &str) -> ApiError {
     heartbeat::unknown_member(member, group)
 }
 
 /// A member calls in its epoch, or in the one before.
-fn check_epoch(member: &ShareMember, said: i32) -> Result<(), Refused> {
+fn check_epoch(member: &ShareMember, given: i32) -> Result<(), ApiError> {
     let known = member.epoch;
-    if said == 0 || said == known || (said < known && said == member.previous_epoch) {
+    if given == 0 || given == known || (given < known && given == member.previous_epoch) {
         return Ok(());
     }
-    let text = match said > known {
+    let text = match given > known {
         true => format!(
-            "The share group member has a greater member epoch ({said}) than the one known by the \
+            "The share group member has a greater member epoch ({given}) than the one known by the \
              group coordinator ({known}). The member must abandon all its partitions and rejoin."
         ),
         false => format!(
-            "The share group member has a smaller member epoch ({said}) than the one known by the \
+            "The share group member has a smaller member epoch ({given}) than the one known by the \
              group coordinator ({known}), and it does not match the previous member epoch ({}). \
              The member must abandon all its partitions and rejoin.",
             member.previous_epoch
         ),
     };
-    Err(Refused::new(ErrorCode::FencedMemberEpoch, text))
+    Err(ApiError::new(ErrorCode::FencedMemberEpoch, text))
 }
 
 /// The topics that a member reads, as far as they exist.

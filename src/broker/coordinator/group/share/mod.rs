@@ -5,8 +5,8 @@
 //! `state_driver` has them do it.
 //!
 //! Invariants: a group changes by its records alone. A partition is assigned only once the share
-//! coordinator keeps state for it. What the share coordinators are asked is recorded before, so
-//! that the next leader asks again.
+//! coordinator keeps state for it. Requests to the share coordinators are recorded first, so
+//! that the next leader retries.
 //!
 //! Does not know records or their delivery: leaders of partitions do (`crate::share`).
 

@@ -74,11 +74,11 @@ pub struct ShareCurrentValue {
 /// the group. Members are given initialized partitions only.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShareStateTopics {
-    /// Asked of the share coordinators, without an answer yet.
+    /// Sent to the share coordinators, without a response yet.
     pub initializing: BTreeMap<Uuid, StateTopic>,
     /// Kept by the share coordinators.
     pub initialized: BTreeMap<Uuid, StateTopic>,
-    /// By id, with their names: the share coordinators are asked to forget them.
+    /// By id, with their names: the share coordinators are to delete them.
     pub deleting: BTreeMap<Uuid, Arc<str>>,
 }
 

@@ -1,9 +1,9 @@
 //! What share groups have the share coordinators do: initialize partitions before they are
 //! assigned, set start offsets, forget partitions
 //! (`GroupMetadataManager.maybeCreateInitializeShareGroupStateRequest` and on). The group's record
-//! says first what is asked, then what was done. Meanwhile `works` remembers it, so that nothing is
-//! asked twice at once. The next coordinator finds in the record what was not completed, and asks
-//! again at the next heartbeat. Synchronous.
+//! says first what is requested, then what was done. Meanwhile `works` remembers it, so that
+//! nothing is sent twice at once. The next coordinator finds in the record what was not completed,
+//! and retries at the next heartbeat. Synchronous.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -24,9 +24,9 @@ use crate::{
                 group::SubscribedTopics,
                 records::{GroupEpoch, Partitions},
             },
+            context::{AfterAppend, GroupContext},
             records::Record,
             shard::{Shard, finish},
-            turn::{Then, Turn},
         },
         runtime::calls::Token,
     },
@@ -41,8 +41,8 @@ pub(super) struct Work {
 }
 
 impl Shard {
-    /// Appends the records of a heartbeat and answers it; has partitions initialized that the group
-    /// reads and that nobody has asked for yet.
+    /// Appends the records of a heartbeat and replies; has partitions initialized that the group
+    /// reads and that are not requested yet.
     pub(super) fn initialize_missing(
         &mut self,
         group: &ShareGroup,
@@ -50,10 +50,10 @@ impl Shard {
         epoch: i32,
         mut records: Vec<Record>,
         (token, reply): (Token, Reply),
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         if self.shares.settled.contains(&group.id) && records.is_empty() {
-            return self.reply_after_writes(token, reply, turn);
+            return self.reply_after_writes(token, reply, ctx);
         }
         let missing = self.missing(group, topics);
         if missing.is_empty() {
@@ -63,7 +63,7 @@ impl Shard {
             if records.is_empty() && !unsettled && assigned && !group.is_empty() {
                 self.shares.settled.insert(group.id.clone());
             }
-            return self.conclude(records, token, reply, turn);
+            return self.conclude(records, token, reply, ctx);
         }
         // A partition added to a topic that the group already reads starts at 0 (KAFKA-20742):
         // `share.auto.offset.reset` (-1) would skip what was produced before its first fetch.
@@ -77,8 +77,8 @@ impl Shard {
         }
         let id = self.begin_work(&group.id, epoch, offsets, None);
         match records.is_empty() {
-            true => self.initialization_recorded(id, Some((token, reply)), Ok(()), turn),
-            false => turn.append(records, Then::Initialize(id, Some((token, reply)))),
+            true => self.initialization_recorded(id, Some((token, reply)), Ok(()), ctx),
+            false => ctx.append(records, AfterAppend::Initialize(id, Some((token, reply)))),
         }
     }
 
@@ -95,8 +95,8 @@ impl Shard {
             if known.is_some_and(|known| known.len() >= all) {
                 continue;
             }
-            let asked = under_way.and_then(|u| u.get(&topic.id));
-            let sets = [known, asked];
+            let requested = under_way.and_then(|u| u.get(&topic.id));
+            let sets = [known, requested];
             let has = |p: PartitionId| sets.iter().flatten().any(|set| set.contains(&p));
             add(&mut missing, topic.id, (0..count).filter(|p| !has(*p)));
         }
@@ -150,28 +150,28 @@ impl Shard {
         Some(work)
     }
 
-    /// The record that says what is asked is committed, or will not be.
+    /// The record that says what is requested is committed, or will not be.
     pub(crate) fn initialization_recorded(
         &mut self,
         id: u64,
         reply: Option<(Token, Reply)>,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         match result {
             Ok(()) => {
-                turn.out.extend(reply.map(|(token, reply)| Effect::Reply { token, reply }));
+                ctx.out.extend(reply.map(|(token, reply)| Effect::Reply { token, reply }));
                 if let Some(work) = self.shares.works.get(&id) {
-                    turn.out.push(Effect::InitializeShares(work.initialization.clone()));
+                    ctx.out.push(Effect::InitializeShares(work.initialization.clone()));
                 }
             }
             Err(error) => {
                 if let Some((token, reply)) = reply {
-                    turn.reply(token, reply.failed(error));
+                    ctx.reply(token, reply.failed(error));
                 }
                 if let Some(Work { waiter: Some(token), .. }) = self.end_work(id) {
                     let reply = AlterShareOffsetsReply::error(error, None);
-                    turn.reply(token, Reply::AlterShareOffsets(reply));
+                    ctx.reply(token, Reply::AlterShareOffsets(reply));
                 }
             }
         }
@@ -185,10 +185,10 @@ impl Shard {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        self.turn(now, out, |shard, turn| shard.take_initialized(id, codes, turn));
+        self.with_context(now, out, |shard, ctx| shard.take_initialized(id, codes, ctx));
     }
 
-    fn take_initialized(&mut self, id: u64, codes: Vec<ErrorCode>, turn: &mut Turn<'_>) {
+    fn take_initialized(&mut self, id: u64, codes: Vec<ErrorCode>, ctx: &mut GroupContext<'_>) {
         let Some(Work { initialization, waiter }) = self.end_work(id) else { return };
         let group = &initialization.group;
         let mut records = Vec::new();
@@ -204,10 +204,10 @@ impl Shard {
         match waiter {
             Some(token) => {
                 let reply = AlterShareOffsetsReply { error: ErrorCode::None, message: None, codes };
-                finish(records, token, Reply::AlterShareOffsets(reply), turn);
+                finish(records, token, Reply::AlterShareOffsets(reply), ctx);
             }
             None if records.is_empty() => {}
-            None => turn.append(records, Then::Nothing),
+            None => ctx.append(records, AfterAppend::Nothing),
         }
     }
 
@@ -222,34 +222,37 @@ impl Shard {
 
     // Offsets.
 
-    /// AlterShareGroupOffsets: the share coordinators are told new start offsets. A group that is
+    /// AlterShareGroupOffsets: the share coordinators are sent new start offsets. A group that is
     /// not there begins with it.
     pub(super) fn alter_share_offsets(
         &mut self,
         token: Token,
         call: AlterShareOffsetsCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
-        let mut answer =
-            |reply: AlterShareOffsetsReply| turn.reply(token, Reply::AlterShareOffsets(reply));
+        let mut respond =
+            |reply: AlterShareOffsetsReply| ctx.reply(token, Reply::AlterShareOffsets(reply));
         let group = match self.share_group(&call.group) {
             Ok(Some(group)) => group,
             Ok(None) => Arc::new(ShareGroup::new(call.group.clone())),
             Err(why) => {
                 let error = ErrorCode::GroupIdNotFound;
-                return answer(AlterShareOffsetsReply::error(error, Some(why)));
+                return respond(AlterShareOffsetsReply::error(error, Some(why)));
             }
         };
         if !group.is_empty() {
             let text = Some(NOT_EMPTY.to_owned());
-            return answer(AlterShareOffsetsReply::error(ErrorCode::NonEmptyGroup, text));
+            return respond(AlterShareOffsetsReply::error(ErrorCode::NonEmptyGroup, text));
         }
         let busy = self.shares.under_way.get(&call.group);
         let busy = |t, p| busy.and_then(|b| b.get(t)).is_some_and(|b| b.contains(p));
         if call.offsets.iter().any(|(t, p, _)| busy(t, p)) {
             // An initialization that is under way could be carried out after this one, and undo it.
             let text = Some(BUSY.to_owned());
-            return answer(AlterShareOffsetsReply::error(ErrorCode::CoordinatorNotAvailable, text));
+            return respond(AlterShareOffsetsReply::error(
+                ErrorCode::CoordinatorNotAvailable,
+                text,
+            ));
         }
         let mut partitions = Partitions::new();
         for (topic, partition, _) in &call.offsets {
@@ -257,7 +260,11 @@ impl Shard {
         }
         if partitions.is_empty() {
             let codes = Vec::new();
-            return answer(AlterShareOffsetsReply { error: ErrorCode::None, message: None, codes });
+            return respond(AlterShareOffsetsReply {
+                error: ErrorCode::None,
+                message: None,
+                codes,
+            });
         }
         // A new state epoch fences the leaders that have the old state loaded (KAFKA-20910).
         let bumped = GroupEpoch { epoch: group.epoch + 1, metadata_hash: group.metadata_hash };
@@ -267,7 +274,7 @@ impl Shard {
             state_record(&group.id, self.initializing(&group, &partitions)),
         ];
         let id = self.begin_work(&group.id, epoch, call.offsets, Some(token));
-        turn.append(records, Then::Initialize(id, None));
+        ctx.append(records, AfterAppend::Initialize(id, None));
     }
 
     /// DeleteShareGroupOffsets, up to the share coordinators.
@@ -275,7 +282,7 @@ impl Shard {
         &mut self,
         token: Token,
         call: &DeleteShareOffsetsCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let refused = |error, text: String| DeleteShareOffsetsReply::error(error, Some(text));
         let (records, reply) = match self.share_group(&call.group) {
@@ -292,7 +299,7 @@ impl Shard {
             }
             Ok(Some(group)) => self.offsets_to_delete(&group, &call.topics),
         };
-        finish(records, token, Reply::DeleteShareOffsets(reply), turn);
+        finish(records, token, Reply::DeleteShareOffsets(reply), ctx);
     }
 
     fn offsets_to_delete(
@@ -309,7 +316,7 @@ impl Shard {
                     state.deleting.insert(topic.id, topic.name.clone());
                     return Some((topic.id, known.partitions));
                 }
-                // An earlier deletion was not completed: the share coordinators are asked again.
+                // An earlier deletion was not completed: the share coordinators are called again.
                 let again = state.deleting.contains_key(&topic.id);
                 again.then(|| (topic.id, (0..topic.partition_count()).collect()))
             });
@@ -329,7 +336,7 @@ impl Shard {
         token: Token,
         group: &Arc<str>,
         topics: &[Uuid],
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let mut records = Vec::new();
         if let Some(known) = self.shares.get(group) {
@@ -339,7 +346,7 @@ impl Shard {
                 records.push(state_record(group, state));
             }
         }
-        finish(records, token, Reply::ShareOffsetsDeleted(ErrorCode::None), turn);
+        finish(records, token, Reply::ShareOffsetsDeleted(ErrorCode::None), ctx);
     }
 
     /// What the share coordinators must forget before these groups are deleted; groups of other
@@ -348,7 +355,7 @@ impl Shard {
         &self,
         token: Token,
         groups: Vec<Arc<str>>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let mut records = Vec::new();
         let mut deletions = ShareDeletions::new();
@@ -384,7 +391,7 @@ impl Shard {
                 deletions.push((id, Ok(partitions)));
             }
         }
-        finish(records, token, Reply::ShareDeletions(deletions), turn);
+        finish(records, token, Reply::ShareDeletions(deletions), ctx);
     }
 }
 
@@ -396,8 +403,8 @@ fn state_record(group: &Arc<str>, state: ShareStateTopics) -> Record {
     record(group, ShareChange::State(Some(Arc::new(state))))
 }
 
-/// Takes the result for one partition, if it is still asked for. One that failed stays to be asked
-/// for again, unless it was initialized before and thus still has its old state.
+/// Takes the result for one partition, if it is still pending. One that failed stays to be
+/// retried, unless it was initialized before and thus still has its old state.
 fn initialized(state: &mut ShareStateTopics, id: Uuid, partition: PartitionId, code: ErrorCode) {
     let Some(topic) = state.initializing.get_mut(&id) else { return };
     let had = state.initialized.get(&id).is_some_and(|t| t.partitions.contains(&partition));

@@ -11,7 +11,7 @@ use crate::{
     coordinator::{
         group::{
             calls::{Call, Reply},
-            consumer::{heartbeat::Refused, records::Partitions},
+            consumer::{heartbeat::ApiError, records::Partitions},
             driver::Coordinators,
         },
         runtime::{bounded_driver::join_bounded, calls::expect_reply},
@@ -23,22 +23,25 @@ use crate::{
 pub(crate) type Deleted = Option<(Uuid, ErrorCode)>;
 
 impl Coordinators {
-    /// Has the share coordinators set partitions anew; gives a code for each.
-    pub(crate) async fn initialize_shares(&self, asked: &ShareInitialization) -> Vec<ErrorCode> {
+    /// Has the share coordinators reinitialize partitions; returns a code for each.
+    pub(crate) async fn initialize_shares(
+        &self,
+        requested: &ShareInitialization,
+    ) -> Vec<ErrorCode> {
         let codes = match self.share_persister() {
-            Err(error) => vec![error; asked.offsets.len()],
+            Err(error) => vec![error; requested.offsets.len()],
             Ok(persister) => {
-                let each = asked.offsets.iter().map(|(topic, partition, offset)| {
-                    let group = asked.group.clone();
+                let each = requested.offsets.iter().map(|(topic, partition, offset)| {
+                    let group = requested.group.clone();
                     let key = ShareKey { group, topic: *topic, partition: *partition };
-                    persister.initialize(key, asked.state_epoch, *offset)
+                    persister.initialize(key, requested.state_epoch, *offset)
                 });
                 let done = join_all(each).await.into_iter();
                 done.map(|done| done.err().unwrap_or(ErrorCode::None)).collect()
             }
         };
         if let Some(error) = codes.iter().find(|c| **c != ErrorCode::None) {
-            let (group, error) = (&*asked.group, error.name());
+            let (group, error) = (&*requested.group, error.name());
             tracing::warn!(group, error, "Failed to initialize share partitions");
         }
         codes
@@ -52,22 +55,22 @@ impl Coordinators {
         self.inspect(self.partition_of(group), |shard| shard.initialized_shares(group))
     }
 
-    /// DeleteShareGroupOffsets. What is not done after an error is done when it is asked again.
+    /// DeleteShareGroupOffsets. What is not done after an error is done on a retry.
     ///
     /// # Errors
-    /// As the request as a whole is answered.
+    /// The request's top-level error.
     pub(crate) async fn delete_share_offsets(
         &self,
         call: DeleteShareOffsetsCall,
-    ) -> Result<Vec<(Arc<str>, Deleted)>, Refused> {
+    ) -> Result<Vec<(Arc<str>, Deleted)>, ApiError> {
         let (group, partition) = (call.group.clone(), self.partition_of(&call.group));
         let begun = expect_reply!(
-            self.ask(partition, Call::DeleteShareOffsets(call)).await,
+            self.call(partition, Call::DeleteShareOffsets(call)).await,
             Reply::DeleteShareOffsets,
             |error| DeleteShareOffsetsReply::error(error, None)
         );
         if begun.error != ErrorCode::None {
-            return Err(Refused { error: begun.error, message: begun.message });
+            return Err(ApiError { error: begun.error, message: begun.message });
         }
         let forgets = begun.topics.into_iter().map(|(name, kept)| {
             let group = &group;
@@ -84,8 +87,8 @@ impl Coordinators {
         });
         let done: Vec<Uuid> = done.collect();
         if !done.is_empty() {
-            let asked = self.ask(partition, Call::ShareOffsetsDeleted(group, done)).await;
-            let error = expect_reply!(asked, Reply::ShareOffsetsDeleted, |error| error);
+            let result = self.call(partition, Call::ShareOffsetsDeleted(group, done)).await;
+            let error = expect_reply!(result, Reply::ShareOffsetsDeleted, |error| error);
             if error != ErrorCode::None {
                 return Err(error.into());
             }
@@ -93,7 +96,7 @@ impl Coordinators {
         Ok(topics)
     }
 
-    /// Has the share coordinators forget partitions of one topic; tells the first error.
+    /// Has the share coordinators forget partitions of one topic; returns the first error.
     async fn forget(
         &self,
         group: &Arc<str>,
@@ -119,7 +122,7 @@ impl Coordinators {
         groups: Vec<Arc<str>>,
     ) -> (Vec<Arc<str>>, Vec<(Arc<str>, ErrorCode)>) {
         let call = Call::BeginShareDeletions(groups.clone());
-        let deletions = match self.ask(partition, call).await {
+        let deletions = match self.call(partition, call).await {
             Ok(Reply::ShareDeletions(deletions)) => deletions,
             Ok(other) => unreachable!("a call was answered with {other:?}"),
             Err(error) => return (Vec::new(), groups.into_iter().map(|g| (g, error)).collect()),

@@ -1,9 +1,9 @@
-//! What streams groups are asked and answer (KIP-1071), beside the calls of other groups. Synchronous.
+//! Calls and replies of streams groups (KIP-1071), beside those of other groups. Synchronous.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    records::{Endpoint, Held, Pairs, TaskSets},
+    records::{Endpoint, OwnedTasks, Pairs, TaskSets},
     topology::{Configured, InternalTopic, Topology},
 };
 use crate::{
@@ -20,13 +20,13 @@ pub type TaskOffsets = BTreeMap<(Arc<str>, PartitionId), i64>;
 pub struct StreamsHeartbeatCall {
     /// Not empty.
     pub group: Arc<str>,
-    /// The client that asks.
+    /// The requesting client.
     pub client: Client,
     /// Made by the client; not empty.
     pub member_id: Arc<str>,
     /// 0 joins, -1 leaves, -2 leaves for a while.
     pub epoch: i32,
-    /// What the client knows of where others answer queries; -1 for nothing.
+    /// What the client knows of where others serve queries; -1 for nothing.
     pub endpoint_epoch: i32,
     /// Of a static member.
     pub instance_id: Option<Arc<str>>,
@@ -67,7 +67,7 @@ pub struct DescribeTopologyCall {
     pub description: Arc<StreamsTopologyDescription>,
 }
 
-/// What a member is told of its group (`StreamsGroupHeartbeatResponse.Status`).
+/// The group status sent to a member (`StreamsGroupHeartbeatResponse.Status`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
     /// The member runs an older topology than the group.
@@ -78,7 +78,7 @@ pub enum Status {
     IncorrectlyPartitionedTopics = 2,
     /// Internal topics are yet to be made.
     MissingInternalTopics = 3,
-    /// A member asked for all to stop.
+    /// A member requested shutdown of all.
     ShutdownApplication = 4,
     /// Tasks are shared out soon.
     AssignmentDelayed = 5,
@@ -86,7 +86,7 @@ pub enum Status {
     MissingClientTags = 6,
 }
 
-/// The answer to StreamsGroupHeartbeat.
+/// The reply to StreamsGroupHeartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StreamsHeartbeatReply {
     /// `None` if the member is in.
@@ -99,7 +99,7 @@ pub struct StreamsHeartbeatReply {
     pub epoch: i32,
     /// When to call again, in milliseconds; 0 to one that left.
     pub heartbeat_interval_ms: i32,
-    /// How often to tell offsets of tasks, in milliseconds.
+    /// How often to report task offsets, in milliseconds.
     pub task_offset_interval_ms: i32,
     /// Records that a task may lack and count as caught up.
     pub acceptable_recovery_lag: i64,
@@ -109,7 +109,7 @@ pub struct StreamsHeartbeatReply {
     pub tasks: Option<TaskSets>,
     /// The epoch of `endpoints`.
     pub endpoint_epoch: i32,
-    /// Who answers queries about which partitions; `None` if the member knows.
+    /// Who serves queries about which partitions; `None` if the member knows.
     pub endpoints: Option<Vec<EndpointPartitions>>,
     /// Topics that are to be made in the client's name.
     pub missing: Arc<[InternalTopic]>,
@@ -118,7 +118,7 @@ pub struct StreamsHeartbeatReply {
 }
 
 impl StreamsHeartbeatReply {
-    /// A refusal.
+    /// An error reply.
     #[must_use]
     pub fn error(error: ErrorCode, message: Option<String>) -> Self {
         Self { error, message, acceptable_recovery_lag: -1, ..Self::default() }
@@ -128,7 +128,7 @@ impl StreamsHeartbeatReply {
 /// Partitions by topic.
 pub type TopicPartitions = BTreeMap<Arc<str>, Vec<PartitionId>>;
 
-/// The partitions that an application instance can be asked about.
+/// The partitions that an application instance can be queried for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndpointPartitions {
     /// Where it is.
@@ -154,7 +154,7 @@ pub struct DescribedStreamsGroup {
     pub topology: Option<Arc<Topology>>,
     /// What the topology comes to.
     pub configured: Configured,
-    /// What the application says of the topology's nodes, if it was asked.
+    /// What the application says of the topology's nodes, if requested.
     pub description: Option<Arc<StreamsTopologyDescription>>,
     /// By member id.
     pub members: Vec<DescribedStreamsMember>,
@@ -186,7 +186,7 @@ pub struct DescribedStreamsMember {
     /// How far it could be.
     pub end_offsets: Arc<TaskOffsets>,
     /// What it has.
-    pub assigned: Held,
+    pub assigned: OwnedTasks,
     /// What it shall have.
     pub target: Arc<TaskSets>,
 }

@@ -1,7 +1,7 @@
 //! What applications say of the nodes of their topologies (KIP-1331;
-//! `StreamsGroupTopologyDescriptionManager`). A heartbeat's answer asks one member for it, and the
+//! `StreamsGroupTopologyDescriptionManager`). A heartbeat reply requests it of one member, and the
 //! coordinator keeps it in memory, as Kafka's `InMemoryTopologyDescriptionPlugin` does. The next
-//! coordinator begins without it, and asks again. Synchronous.
+//! coordinator begins without it, and requests it again. Synchronous.
 
 use std::sync::Arc;
 
@@ -15,29 +15,30 @@ use crate::{
     coordinator::{
         group::{
             calls::Reply,
-            consumer::heartbeat::{Refused, unknown_member},
+            consumer::heartbeat::{ApiError, unknown_member},
+            context::GroupContext,
             shard::Shard,
-            turn::Turn,
         },
         runtime::calls::Token,
     },
     wire::api::streams_groups::StreamsTopologyDescription,
 };
 
-/// Who was asked and says nothing, is not asked again for so long, in milliseconds: twice as long each time
+/// The backoff after a request without a response, in milliseconds; it doubles each time
 /// (`StreamsGroupTopologyDescriptionBackoff`).
 const PAUSE_MS: i64 = 30_000;
 const PAUSE_MAX_MS: i64 = 3_600_000;
 
-/// The description of a group's topology, or when it is asked for. Each belongs to one topology epoch.
+/// The description of a group's topology, or when to request it. Each belongs to one topology
+/// epoch.
 #[derive(Debug, Default)]
 pub(super) struct Description {
     kept: Option<(i32, Arc<StreamsTopologyDescription>)>,
-    asked: Option<Asked>,
+    pending: Option<PendingRequest>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Asked {
+struct PendingRequest {
     epoch: i32,
     pause_ms: i64,
     again_at: Mono,
@@ -49,31 +50,32 @@ impl Description {
         self.kept.as_ref().filter(|(kept, _)| *kept == epoch).map(|(_, description)| description)
     }
 
-    /// Whether a member is to be asked now.
+    /// Whether to request it of a member now.
     fn is_due(&mut self, epoch: i32, now: Mono) -> bool {
-        let asked = self.asked.filter(|asked| asked.epoch == epoch);
-        if self.of(epoch).is_some() || asked.is_some_and(|asked| now < asked.again_at) {
+        let requested = self.pending.filter(|requested| requested.epoch == epoch);
+        if self.of(epoch).is_some() || requested.is_some_and(|requested| now < requested.again_at) {
             return false;
         }
-        let pause_ms = asked.map_or(PAUSE_MS, |a| a.pause_ms.saturating_mul(2).min(PAUSE_MAX_MS));
-        self.asked = Some(Asked { epoch, pause_ms, again_at: now.after_ms(pause_ms) });
+        let pause_ms =
+            requested.map_or(PAUSE_MS, |a| a.pause_ms.saturating_mul(2).min(PAUSE_MAX_MS));
+        self.pending = Some(PendingRequest { epoch, pause_ms, again_at: now.after_ms(pause_ms) });
         true
     }
 }
 
 impl Shard {
-    /// Whether the answer to this heartbeat asks for the description of the topology.
-    pub(super) fn asks_for_description(
+    /// Whether the reply to this heartbeat requests the description of the topology.
+    pub(super) fn requests_description(
         &mut self,
         call: &StreamsHeartbeatCall,
         member: &StreamsMember,
         topology: &Topology,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
     ) -> bool {
-        turn.settings.streams.topology_description_plugin.is_some()
+        ctx.settings.streams.topology_description_plugin.is_some()
             && call.can_describe
             && member.topology_epoch == topology.epoch
-            && self.streams.beside(&call.group).description.is_due(topology.epoch, turn.now.mono)
+            && self.streams.soft_state(&call.group).description.is_due(topology.epoch, ctx.now.mono)
     }
 
     /// StreamsGroupTopologyDescriptionUpdate.
@@ -81,19 +83,19 @@ impl Shard {
         &mut self,
         token: Token,
         call: DescribeTopologyCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let reply = match self.take_description(call) {
             Ok(()) => (ErrorCode::None, None),
-            Err(Refused { error, message }) => (error, message),
+            Err(ApiError { error, message }) => (error, message),
         };
-        turn.reply(token, Reply::DescribeTopology(reply));
+        ctx.reply(token, Reply::DescribeTopology(reply));
     }
 
-    fn take_description(&mut self, call: DescribeTopologyCall) -> Result<(), Refused> {
+    fn take_description(&mut self, call: DescribeTopologyCall) -> Result<(), ApiError> {
         let Some(group) = self.streams.get(&call.group) else {
             let text = self.no_such_group(&call.group, "streams");
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, text));
         };
         if !group.members.contains_key(&call.member_id) {
             return Err(unknown_member(&call.member_id, &group.id));
@@ -104,9 +106,9 @@ impl Shard {
                 "Topology epoch {} does not match the group's current topology epoch {current}.",
                 call.epoch
             );
-            return Err(Refused::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
-        let description = &mut self.streams.beside(&call.group).description;
+        let description = &mut self.streams.soft_state(&call.group).description;
         description.kept = Some((call.epoch, call.description));
         Ok(())
     }
@@ -120,13 +122,13 @@ mod tests {
     fn who_says_nothing_is_asked_again_ever_more_rarely() {
         let mut description = Description::default();
         let at = |ms: i64| Mono(0).after_ms(ms);
-        let asked: Vec<i64> =
+        let requested: Vec<i64> =
             (0..10_000).map(|s| s * 1000).filter(|ms| description.is_due(0, at(*ms))).collect();
         assert_eq!(
-            asked,
+            requested,
             [0, 30_000, 90_000, 210_000, 450_000, 930_000, 1_890_000, 3_810_000, 7_410_000]
         );
-        // Another topology is asked for at once, until it is there.
+        // Another topology is requested at once, until it is there.
         assert!(description.is_due(1, at(7_410_001)));
         description.kept = Some((1, Arc::default()));
         assert!(!description.is_due(1, at(i64::from(i32::MAX))));

@@ -8,7 +8,7 @@ use imbl::OrdMap;
 
 use super::{
     member::{StreamsMember, record},
-    records::{Held, Pairs, StreamsChange, StreamsEpoch, TaskSets},
+    records::{OwnedTasks, Pairs, StreamsChange, StreamsEpoch, TaskSets},
     topology::Topology,
 };
 use crate::coordinator::group::{
@@ -132,8 +132,8 @@ impl StreamsGroup {
                     self.update(StreamsMember {
                         epoch: LEAVE_EPOCH,
                         previous_epoch: LEAVE_EPOCH,
-                        assigned: Held::default(),
-                        revoking: Held::default(),
+                        assigned: OwnedTasks::default(),
+                        revoking: OwnedTasks::default(),
                         ..StreamsMember::clone(member)
                     });
                 }

@@ -28,10 +28,10 @@ use crate::{
             groups::{ConsumerGroups, Timer},
             member::MemberState,
         },
+        context::GroupContext,
         records::Record,
         settings::Settings,
         shard::Shard,
-        turn::Turn,
     },
     metadata::{ConfigResource, Image, ResourceType},
 };
@@ -41,21 +41,21 @@ pub(crate) type Groups = OrdMap<Arc<str>, Arc<StreamsGroup>>;
 
 /// What a topology comes to, and since when.
 #[derive(Debug, Clone)]
-pub(super) struct Standing {
+pub(super) struct ResolvedTopology {
     pub(super) configured: Arc<Configured>,
     pub(super) since: Mono,
 }
 
 /// What is known of a group beside its records; the next coordinator begins without it.
 #[derive(Debug, Default)]
-pub(super) struct Beside {
+pub(super) struct SoftState {
     /// As of the metadata and the topology of now; `None` if either changed.
-    pub(super) standing: Option<Standing>,
+    pub(super) resolved: Option<ResolvedTopology>,
     /// The first target waits so long for more members.
     pub(super) delayed_until: Option<Mono>,
-    /// A member asked for all to stop.
+    /// A member requested shutdown of all.
     pub(super) shutdown: bool,
-    /// Grows when other partitions can be asked about somewhere.
+    /// Grows when other partitions can be queried somewhere.
     pub(super) endpoint_epoch: i32,
     /// How far the state of members is, and how far it could be.
     pub(super) offsets: BTreeMap<Arc<str>, [Arc<TaskOffsets>; 2]>,
@@ -66,7 +66,7 @@ pub(super) struct Beside {
 #[derive(Debug, Default)]
 pub(crate) struct StreamsGroups {
     pub(crate) groups: Groups,
-    pub(super) beside: BTreeMap<Arc<str>, Beside>,
+    pub(super) soft_state: BTreeMap<Arc<str>, SoftState>,
     /// Endpoint epochs begin here, so that what members know of another coordinator does not count.
     first_endpoint_epoch: i32,
 }
@@ -80,22 +80,22 @@ impl StreamsGroups {
         self.groups.contains_key(group)
     }
 
-    pub(super) fn beside(&mut self, group: &Arc<str>) -> &mut Beside {
+    pub(super) fn soft_state(&mut self, group: &Arc<str>) -> &mut SoftState {
         let endpoint_epoch = self.first_endpoint_epoch;
-        let new = || Beside { endpoint_epoch, ..Beside::default() };
-        self.beside.entry(group.clone()).or_insert_with(new)
+        let new = || SoftState { endpoint_epoch, ..SoftState::default() };
+        self.soft_state.entry(group.clone()).or_insert_with(new)
     }
 
     /// Forgets a group.
     pub(crate) fn forget(&mut self, group: &str) {
         self.groups.remove(group);
-        self.beside.remove(group);
+        self.soft_state.remove(group);
     }
 
-    /// Forgets what stands beside groups that do not exist: their first records were refused.
+    /// Forgets the soft state of nonexistent groups: their first records were rejected.
     pub(crate) fn forget_unknown(&mut self) {
         let groups = &self.groups;
-        self.beside.retain(|id, _| groups.contains_key(id));
+        self.soft_state.retain(|id, _| groups.contains_key(id));
     }
 }
 
@@ -208,15 +208,15 @@ impl Shard {
         match &record.change {
             StreamsChange::Topology(_) => {
                 self.consumers.index(id, &before.topics, &after.topics);
-                self.streams.beside(id).standing = None;
+                self.streams.soft_state(id).resolved = None;
             }
             StreamsChange::Member(member, value) => {
-                let beside = self.streams.beside(id);
+                let soft_state = self.streams.soft_state(id);
                 let at = |g: &StreamsGroup| g.members.get(member).and_then(|m| m.endpoint.clone());
-                beside.endpoint_epoch += i32::from(at(&before) != at(&after));
+                soft_state.endpoint_epoch += i32::from(at(&before) != at(&after));
                 if value.is_none() {
-                    beside.offsets.remove(member);
-                    beside.shutdown &= !after.is_empty();
+                    soft_state.offsets.remove(member);
+                    soft_state.shutdown &= !after.is_empty();
                     self.consumers.timers.cancel_member(id, member);
                 }
             }
@@ -226,7 +226,7 @@ impl Shard {
                 let tasks =
                     before.as_ref().map(|m| &m.assigned) != after.as_ref().map(|m| &m.assigned);
                 if tasks && after.is_some_and(|m| m.endpoint.is_some()) {
-                    self.streams.beside(id).endpoint_epoch += 1;
+                    self.streams.soft_state(id).endpoint_epoch += 1;
                 }
             }
             _ => {}
@@ -234,30 +234,30 @@ impl Shard {
     }
 
     /// All records are replayed: sessions begin.
-    pub(crate) fn streams_loaded(&mut self, turn: &Turn<'_>) {
+    pub(crate) fn streams_loaded(&mut self, ctx: &GroupContext<'_>) {
         // Milliseconds grow faster than tasks move: no member knows this epoch from an earlier coordinator.
-        let ms = turn.now.wall_ms & i64::from(i32::MAX >> 1);
+        let ms = ctx.now.wall_ms & i64::from(i32::MAX >> 1);
         self.streams.first_endpoint_epoch = i32::try_from(ms).unwrap_or(0);
-        self.streams.beside.clear();
+        self.streams.soft_state.clear();
         let groups = self.streams.groups.clone();
         for group in groups.values() {
-            let ms = self.consumers.streams_session_timeout_ms(&group.id, &turn.settings.streams);
+            let ms = self.consumers.streams_session_timeout_ms(&group.id, &ctx.settings.streams);
             for member in group.members.values() {
-                self.consumers.start(&group.id, &member.id, Timer::Session, ms, turn.now);
-                self.untold.insert((group.id.clone(), member.id.clone()));
+                self.consumers.start(&group.id, &member.id, Timer::Session, ms, ctx.now);
+                self.unsent.insert((group.id.clone(), member.id.clone()));
                 if member.state == MemberState::UnrevokedPartitions {
-                    self.start_rebalance_timer(&group.id, member, turn.now);
+                    self.start_rebalance_timer(&group.id, member, ctx.now);
                 }
             }
         }
     }
 
-    /// Topologies that name what changed are looked at anew.
+    /// Topologies that name what changed are rechecked.
     pub(crate) fn streams_metadata_changed(&mut self, changed: &ChangedTopics) {
         for name in &changed.names {
             for group in self.consumers.readers_of(name) {
-                if let Some(beside) = self.streams.beside.get_mut(group) {
-                    beside.standing = None;
+                if let Some(soft_state) = self.streams.soft_state.get_mut(group) {
+                    soft_state.resolved = None;
                 }
             }
         }
@@ -278,9 +278,9 @@ impl Shard {
     #[must_use]
     pub fn describe_streams_group(&self, group: &str) -> Option<DescribedStreamsGroup> {
         let group = self.committed_streams().get(group)?;
-        let beside = self.streams.beside.get(&group.id);
+        let soft_state = self.streams.soft_state.get(&group.id);
         let members = group.members.values().map(|m| {
-            let offsets = beside.and_then(|b| b.offsets.get(&m.id)).cloned();
+            let offsets = soft_state.and_then(|b| b.offsets.get(&m.id)).cloned();
             let [offsets, end_offsets] = offsets.unwrap_or_default();
             DescribedStreamsMember {
                 member_id: m.id.clone(),
@@ -299,7 +299,8 @@ impl Shard {
             }
         });
         let epoch = group.topology.as_ref().map(|t| t.epoch);
-        let description = epoch.zip(beside).and_then(|(epoch, b)| b.description.of(epoch).cloned());
+        let description =
+            epoch.zip(soft_state).and_then(|(epoch, b)| b.description.of(epoch).cloned());
         let configured = group.topology.as_deref().map(|t| configure(t, &self.consumers.image));
         Some(DescribedStreamsGroup {
             group: group.id.clone(),
@@ -369,13 +370,13 @@ impl Shard {
     /// Adds tombstones of offsets that have expired, and of groups with nothing left.
     pub(in crate::coordinator::group) fn sweep_streams(
         &mut self,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
         records: &mut Vec<Record>,
     ) {
         for group in self.streams.groups.values() {
             let from = records.len();
             let empty_since = self.changed_ms.get(&group.id).copied().filter(|_| group.is_empty());
-            let bare = self.offsets.expire(&**group, empty_since, turn.now, turn.settings, records);
+            let bare = self.offsets.expire(&**group, empty_since, ctx.now, ctx.settings, records);
             let bare = self.txns.spare(&group.id, records, from) && bare;
             if bare && group.is_empty() {
                 records.extend(group.tombstones());

@@ -8,13 +8,13 @@ use std::{
 };
 
 use super::{
-    answer::Told,
     calls::{StreamsHeartbeatCall, StreamsHeartbeatReply},
     group::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsGroup, topics},
-    groups::{Standing, configure},
+    groups::{ResolvedTopology, configure},
     member::{StreamsMember, each, each_since, has, record, removal},
     reconcile::Reconciliation,
-    records::{Held, StreamsChange, StreamsEpoch, TaskSets},
+    records::{OwnedTasks, StreamsChange, StreamsEpoch, TaskSets},
+    response::HeartbeatOutcome,
     target::Joining,
     topology::{Configured, Topology},
     warmups::Progress,
@@ -26,13 +26,13 @@ use crate::{
             calls::Reply,
             consumer::{
                 groups::Timer,
-                heartbeat::{Refused, unknown_member},
+                heartbeat::{ApiError, unknown_member},
                 member::MemberState,
                 records::TargetEpoch,
             },
+            context::{AfterAppend, GroupContext},
             records::Record,
             shard::Shard,
-            turn::{Then, Turn},
         },
         runtime::calls::Token,
     },
@@ -45,20 +45,20 @@ impl Shard {
         &mut self,
         token: Token,
         call: &StreamsHeartbeatCall,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let decided = match (self.refused_for_streams(&call.group), call.epoch) {
             (Some(refused), _) => Ok((Vec::new(), refused)),
-            (None, LEAVE_EPOCH | LEAVE_STATIC_EPOCH) => self.streams_leave(call, turn),
-            (None, _) => self.streams_beat(call, turn),
+            (None, LEAVE_EPOCH | LEAVE_STATIC_EPOCH) => self.streams_leave(call, ctx),
+            (None, _) => self.streams_beat(call, ctx),
         };
         match decided {
             Ok((records, reply)) => {
-                self.conclude(records, token, Reply::StreamsHeartbeat(Box::new(reply)), turn);
+                self.conclude(records, token, Reply::StreamsHeartbeat(Box::new(reply)), ctx);
             }
-            Err(Refused { error, message }) => {
+            Err(ApiError { error, message }) => {
                 let reply = StreamsHeartbeatReply::error(error, message);
-                turn.reply(token, Reply::StreamsHeartbeat(Box::new(reply)));
+                ctx.reply(token, Reply::StreamsHeartbeat(Box::new(reply)));
             }
         }
     }
@@ -66,8 +66,8 @@ impl Shard {
     fn streams_beat(
         &mut self,
         call: &StreamsHeartbeatCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<Decided, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<Decided, ApiError> {
         let mut records = Vec::new();
         let mut group = self.streams_group(&call.group, call.epoch == 0, &mut records)?;
         if call.epoch == 0
@@ -75,14 +75,14 @@ impl Shard {
         {
             records.extend(replaced(&mut group, instance, &call.member_id)?);
         }
-        let member = known_member(&group, call, turn.settings.streams.max_size)?;
+        let member = known_member(&group, call, ctx.settings.streams.max_size)?;
         let updated = member.updated(call);
         if updated != member {
             records.push(updated.member_record(&group.id));
         }
         let topology = match (&group.topology, &call.topology) {
             (Some(known), Some(new)) if !known.admits(new) => {
-                return Err(Refused::new(
+                return Err(ApiError::new(
                     ErrorCode::InvalidRequest,
                     "The application's topology differs from the group's. Stop all its instances \
                      and delete the group, or use a different application.id.",
@@ -95,30 +95,30 @@ impl Shard {
             }
             (None, None) => {
                 let text = "The group has no topology yet: a member must join with one.";
-                return Err(Refused::new(ErrorCode::FencedMemberEpoch, text));
+                return Err(ApiError::new(ErrorCode::FencedMemberEpoch, text));
             }
         };
-        let standing = self.standing_of(&group, &topology, turn.now)?;
-        check_owned(&topology, &standing.configured, call.owned.as_ref())?;
+        let resolved = self.resolve_topology(&group, &topology, ctx.now)?;
+        check_owned(&topology, &resolved.configured, call.owned.as_ref())?;
         let is_new = !group.members.contains_key(&updated.id);
         if is_new && group.is_empty() {
-            let ms = self.consumers.streams_initial_delay_ms(&group.id, &turn.settings.streams);
-            let until = (ms > 0).then(|| turn.now.mono.after_ms(i64::from(ms)));
-            self.streams.beside(&group.id).delayed_until = until;
+            let ms = self.consumers.streams_initial_delay_ms(&group.id, &ctx.settings.streams);
+            let until = (ms > 0).then(|| ctx.now.mono.after_ms(i64::from(ms)));
+            self.streams.soft_state(&group.id).delayed_until = until;
         }
         self.take_beside(call);
         let why = match (is_new, updated.counts_otherwise(&member)) {
             (true, _) => Some("a member joined"),
             (false, true) => Some("a member runs otherwise"),
-            (false, false) if self.has_warmed_up(&group, &updated, call, turn) => {
+            (false, false) if self.has_warmed_up(&group, &updated, call, ctx) => {
                 Some("a member has copied the state of a task")
             }
             (false, false) => None,
         };
         let joining =
-            Joining { group: &group, updated: &updated, topology: &topology, standing: &standing };
-        let epoch = self.streams_epoch(&joining, why, &mut records, turn);
-        let (target_epoch, target) = self.streams_target(&joining, epoch, &mut records, turn);
+            Joining { group: &group, updated: &updated, topology: &topology, resolved: &resolved };
+        let epoch = self.streams_epoch(&joining, why, &mut records, ctx);
+        let (target_epoch, target) = self.streams_target(&joining, epoch, &mut records, ctx);
         let reconciliation = Reconciliation {
             group: &group,
             target_epoch,
@@ -126,7 +126,7 @@ impl Shard {
             owned: call.owned.as_ref(),
         };
         let next = reconciliation.step(&updated).map_err(|_| {
-            Refused::new(
+            ApiError::new(
                 ErrorCode::FencedMemberEpoch,
                 "The streams group member is in an unknown state. The member must abandon all its \
                  tasks and rejoin.",
@@ -136,7 +136,7 @@ impl Shard {
             records.push(next.current_record(&group.id));
             match next.state {
                 MemberState::UnrevokedPartitions => {
-                    self.start_rebalance_timer(&group.id, &next, turn.now);
+                    self.start_rebalance_timer(&group.id, &next, ctx.now);
                 }
                 _ => self.consumers.timers.cancel(&group.id, &next.id, Timer::Rebalance),
             }
@@ -145,12 +145,19 @@ impl Shard {
         if call.epoch == 0 && records.is_empty() {
             records.push(next.current_record(&group.id));
         }
-        let ms = self.consumers.streams_session_timeout_ms(&group.id, &turn.settings.streams);
-        self.consumers.start(&group.id, &next.id, Timer::Session, ms, turn.now);
-        let is_untold = self.take_untold(&group.id, &next.id);
-        let told = Told { joining, before: &member, next: &next, epoch, target_epoch, is_untold };
-        let mut reply = self.streams_answer(&told, call, turn);
-        reply.describe = self.asks_for_description(call, &next, &topology, turn);
+        let ms = self.consumers.streams_session_timeout_ms(&group.id, &ctx.settings.streams);
+        self.consumers.start(&group.id, &next.id, Timer::Session, ms, ctx.now);
+        let needs_assignment = self.take_unsent(&group.id, &next.id);
+        let outcome = HeartbeatOutcome {
+            joining,
+            before: &member,
+            next: &next,
+            epoch,
+            target_epoch,
+            needs_assignment,
+        };
+        let mut reply = self.streams_response(&outcome, call, ctx);
+        reply.describe = self.requests_description(call, &next, &topology, ctx);
         Ok((records, reply))
     }
 
@@ -160,13 +167,13 @@ impl Shard {
         id: &Arc<str>,
         create: bool,
         records: &mut Vec<Record>,
-    ) -> Result<StreamsGroup, Refused> {
+    ) -> Result<StreamsGroup, ApiError> {
         if let Some(group) = self.streams.get(id) {
             return Ok(StreamsGroup::clone(group));
         }
         if !create {
             let text = format!("Streams group {id} not found.");
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, text));
         }
         if self.groups.contains_key(id) {
             records.push(Record::Group { group: id.clone(), value: None });
@@ -175,24 +182,24 @@ impl Shard {
     }
 
     /// What the topology comes to in the cluster of now.
-    fn standing_of(
+    fn resolve_topology(
         &mut self,
         group: &StreamsGroup,
         topology: &Topology,
         now: Now,
-    ) -> Result<Standing, Refused> {
+    ) -> Result<ResolvedTopology, ApiError> {
         let known = group.topology.is_some();
-        let beside = self.streams.beside.get(&group.id);
-        if let Some(standing) = beside.and_then(|b| b.standing.clone()).filter(|_| known) {
-            return Ok(standing);
+        let soft_state = self.streams.soft_state.get(&group.id);
+        if let Some(resolved) = soft_state.and_then(|b| b.resolved.clone()).filter(|_| known) {
+            return Ok(resolved);
         }
         let configured = configure(topology, &self.consumers.image)
-            .map_err(|why| Refused::new(ErrorCode::StreamsInvalidTopology, why))?;
-        let standing = Standing { configured: Arc::new(configured), since: now.mono };
+            .map_err(|why| ApiError::new(ErrorCode::StreamsInvalidTopology, why))?;
+        let resolved = ResolvedTopology { configured: Arc::new(configured), since: now.mono };
         if known {
-            self.streams.beside(&group.id).standing = Some(standing.clone());
+            self.streams.soft_state(&group.id).resolved = Some(resolved.clone());
         }
-        Ok(standing)
+        Ok(resolved)
     }
 
     /// What the member says that is kept in memory only.
@@ -200,13 +207,13 @@ impl Shard {
         if !call.shutdown && call.offsets.is_none() && call.end_offsets.is_none() {
             return;
         }
-        let beside = self.streams.beside(&call.group);
-        beside.shutdown |= call.shutdown;
-        let known = beside.offsets.entry(call.member_id.clone()).or_default();
-        let said = [&call.offsets, &call.end_offsets];
-        for (known, said) in known.iter_mut().zip(said) {
-            if let Some(said) = said {
-                *known = Arc::new(said.clone());
+        let soft_state = self.streams.soft_state(&call.group);
+        soft_state.shutdown |= call.shutdown;
+        let known = soft_state.offsets.entry(call.member_id.clone()).or_default();
+        let given = [&call.offsets, &call.end_offsets];
+        for (known, given) in known.iter_mut().zip(given) {
+            if let Some(given) = given {
+                *known = Arc::new(given.clone());
             }
         }
     }
@@ -217,16 +224,17 @@ impl Shard {
         group: &StreamsGroup,
         member: &StreamsMember,
         call: &StreamsHeartbeatCall,
-        turn: &Turn<'_>,
+        ctx: &GroupContext<'_>,
     ) -> bool {
         let target = group.target(&member.id);
         if call.offsets.is_none() || target.warmup.is_empty() || group.target_epoch < group.epoch {
             return false;
         }
-        let beside = self.streams.beside.get(&group.id);
-        let told = group.members.values().filter_map(|m| Some((&**m, beside?.offsets.get(&m.id)?)));
-        let lag = self.consumers.streams_recovery_lag(&group.id, &turn.settings.streams);
-        Progress::of(told).is_ready(member, &target.warmup, lag)
+        let soft_state = self.streams.soft_state.get(&group.id);
+        let reported =
+            group.members.values().filter_map(|m| Some((&**m, soft_state?.offsets.get(&m.id)?)));
+        let lag = self.consumers.streams_recovery_lag(&group.id, &ctx.settings.streams);
+        Progress::of(reported).is_ready(member, &target.warmup, lag)
     }
 
     /// The group's epoch after a heartbeat: one more if `why`, or if what assignments rest on changed.
@@ -235,23 +243,23 @@ impl Shard {
         joining: &Joining<'_>,
         mut why: Option<&'static str>,
         records: &mut Vec<Record>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> i32 {
-        let Joining { group, updated, topology, standing } = joining;
+        let Joining { group, updated, topology, resolved } = joining;
         let by = why.map(|_| &updated.id);
         let is_new = group.topology.is_none();
         let mut metadata_hash = group.metadata_hash;
-        if is_new || self.consumers.must_refresh(&group.id, group.epoch, turn.now) {
+        if is_new || self.consumers.must_refresh(&group.id, group.epoch, ctx.now) {
             metadata_hash = match is_new {
                 true => self.consumers.metadata_hash(&topics(topology)),
                 false => self.consumers.metadata_hash(&group.topics),
             };
         }
-        let is_ready = standing.configured.trouble.is_none();
+        let is_ready = resolved.configured.topology_error.is_none();
         let validated = if is_ready { topology.epoch } else { -1 };
-        let standbys = self.consumers.streams_standbys(&group.id, &turn.settings.streams);
+        let standbys = self.consumers.streams_standbys(&group.id, &ctx.settings.streams);
         let mut configs = vec![("num.standby.replicas".into(), standbys.to_string().into())];
-        let tags = self.consumers.streams_rack_tags(&group.id, &turn.settings.streams);
+        let tags = self.consumers.streams_rack_tags(&group.id, &ctx.settings.streams);
         if !tags.is_empty() {
             configs.push(("rack.aware.assignment.tags".into(), tags.join(",").into()));
         }
@@ -266,9 +274,9 @@ impl Shard {
         if let Some(why) = why {
             let value = StreamsEpoch { epoch, metadata_hash, validated, configs };
             records.push(record(&group.id, StreamsChange::Epoch(Some(value))));
-            self.consumers.rebalances(&group.id, epoch, by, why, turn);
+            self.consumers.rebalances(&group.id, epoch, by, why, ctx);
         }
-        self.consumers.refreshed(&group.id, epoch, turn.now);
+        self.consumers.refreshed(&group.id, epoch, ctx.now);
         epoch
     }
 
@@ -287,11 +295,11 @@ impl Shard {
     fn streams_leave(
         &mut self,
         call: &StreamsHeartbeatCall,
-        turn: &mut Turn<'_>,
-    ) -> Result<Decided, Refused> {
+        ctx: &mut GroupContext<'_>,
+    ) -> Result<Decided, ApiError> {
         let Some(group) = self.streams.get(&call.group).cloned() else {
             let text = self.no_such_group(&call.group, "streams");
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+            return Err(ApiError::new(ErrorCode::GroupIdNotFound, text));
         };
         let member = match &call.instance_id {
             None => group.members.get(&call.member_id),
@@ -303,7 +311,7 @@ impl Shard {
         let reply = StreamsHeartbeatReply { member_id, epoch, ..StreamsHeartbeatReply::default() };
         let records = match call.epoch {
             LEAVE_STATIC_EPOCH => vec![away(&member).current_record(&group.id)],
-            _ => self.fence_streams(&group, &[member], "the member left", turn),
+            _ => self.fence_streams(&group, &[member], "the member left", ctx),
         };
         Ok((records, reply))
     }
@@ -313,15 +321,15 @@ impl Shard {
         &mut self,
         id: &str,
         members: &BTreeMap<Arc<str>, Timer>,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) {
         let Some(group) = self.streams.get(id).cloned() else { return };
         let why = members.values().next().map_or("", |timer| timer.why());
         let members: Vec<_> =
             members.keys().filter_map(|id| group.members.get(id)).cloned().collect();
-        let records = self.fence_streams(&group, &members, why, turn);
+        let records = self.fence_streams(&group, &members, why, ctx);
         if !records.is_empty() {
-            turn.append(records, Then::Nothing);
+            ctx.append(records, AfterAppend::Nothing);
         }
     }
 
@@ -331,7 +339,7 @@ impl Shard {
         group: &StreamsGroup,
         members: &[Arc<StreamsMember>],
         why: &'static str,
-        turn: &mut Turn<'_>,
+        ctx: &mut GroupContext<'_>,
     ) -> Vec<Record> {
         let Some(first) = members.first() else { return Vec::new() };
         let mut records: Vec<_> =
@@ -343,7 +351,7 @@ impl Shard {
             let target = TargetEpoch { epoch, timestamp_ms: 0 };
             records.push(record(&group.id, StreamsChange::TargetEpoch(Some(target))));
         }
-        self.consumers.rebalances(&group.id, epoch, Some(&first.id), why, turn);
+        self.consumers.rebalances(&group.id, epoch, Some(&first.id), why, ctx);
         records
     }
 }
@@ -353,12 +361,12 @@ impl Shard {
 fn away(member: &StreamsMember) -> StreamsMember {
     let active = member.assigned.active.iter();
     let active = active.map(|(id, p)| (id.clone(), p.keys().map(|p| (*p, 0)).collect()));
-    let assigned = Held { active: active.collect(), ..member.assigned.clone() };
+    let assigned = OwnedTasks { active: active.collect(), ..member.assigned.clone() };
     StreamsMember {
         epoch: LEAVE_STATIC_EPOCH,
         state: MemberState::Stable,
         assigned,
-        revoking: Held::default(),
+        revoking: OwnedTasks::default(),
         ..member.clone()
     }
 }
@@ -368,14 +376,14 @@ fn known_static<'a>(
     group: &'a StreamsGroup,
     instance: &str,
     id: &str,
-) -> Result<&'a Arc<StreamsMember>, Refused> {
+) -> Result<&'a Arc<StreamsMember>, ApiError> {
     let Some(member) = group.static_member(instance) else {
         let text = format!("Instance id {instance} is unknown.");
-        return Err(Refused::new(ErrorCode::UnknownMemberId, text));
+        return Err(ApiError::new(ErrorCode::UnknownMemberId, text));
     };
     match *member.id == *id {
         true => Ok(member),
-        false => Err(Refused::new(
+        false => Err(ApiError::new(
             ErrorCode::FencedInstanceId,
             format!(
                 "Static member {id} with instance id {instance} was fenced by member {}.",
@@ -390,13 +398,13 @@ fn replaced(
     group: &mut StreamsGroup,
     instance: &Arc<str>,
     id: &Arc<str>,
-) -> Result<Vec<Record>, Refused> {
+) -> Result<Vec<Record>, ApiError> {
     let Some(old) = group.static_member(instance).cloned() else { return Ok(Vec::new()) };
     if old.id == *id {
         return Ok(Vec::new());
     }
     if old.epoch != LEAVE_STATIC_EPOCH {
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ErrorCode::UnreleasedInstanceId,
             format!(
                 "Static member {id} with instance id {instance} cannot join the group because the \
@@ -425,7 +433,7 @@ fn known_member(
     group: &StreamsGroup,
     call: &StreamsHeartbeatCall,
     max: usize,
-) -> Result<StreamsMember, Refused> {
+) -> Result<StreamsMember, ApiError> {
     let member = match group.members.get(&call.member_id) {
         Some(member) => {
             if call.epoch != 0
@@ -442,7 +450,7 @@ fn known_member(
             return Err(unknown_member(&call.member_id, &group.id));
         }
         None if group.members.len() >= max => {
-            return Err(Refused::new(
+            return Err(ApiError::new(
                 ErrorCode::GroupMaxSizeReached,
                 format!("The streams group has reached its maximum capacity of {max} members."),
             ));
@@ -455,28 +463,28 @@ fn known_member(
 
 /// A member calls in its epoch, or in the one before if it has nothing that it may not have
 /// (`throwIfStreamsGroupMemberEpochIsInvalid`).
-fn check_epoch(member: &StreamsMember, call: &StreamsHeartbeatCall) -> Result<(), Refused> {
-    let (said, known) = (call.epoch, member.epoch);
+fn check_epoch(member: &StreamsMember, call: &StreamsHeartbeatCall) -> Result<(), ApiError> {
+    let (given, known) = (call.epoch, member.epoch);
     let previous = || {
-        said < known
-            && said == member.previous_epoch
+        given < known
+            && given == member.previous_epoch
             && call.owned.as_ref().is_some_and(|owned| is_within(owned, &member.assigned))
     };
-    if said == 0 || said == known || previous() {
+    if given == 0 || given == known || previous() {
         return Ok(());
     }
-    let which = if said > known { "greater" } else { "smaller" };
-    Err(Refused::new(
+    let which = if given > known { "greater" } else { "smaller" };
+    Err(ApiError::new(
         ErrorCode::FencedMemberEpoch,
         format!(
-            "The streams group member has a {which} member epoch ({said}) than the one known by \
+            "The streams group member has a {which} member epoch ({given}) than the one known by \
              the group coordinator ({known}). The member must abandon all its partitions and \
              rejoin."
         ),
     ))
 }
 
-fn is_within(owned: &TaskSets, held: &Held) -> bool {
+fn is_within(owned: &TaskSets, held: &OwnedTasks) -> bool {
     let active = |id: &str, p| held.active.get(id).is_some_and(|a| a.contains_key(&p));
     each(&owned.active).all(|(id, p)| active(id, p))
         && each(&owned.standby).all(|(id, p)| has(&held.standby, id, p))
@@ -488,7 +496,7 @@ fn check_owned(
     topology: &Topology,
     configured: &Configured,
     owned: Option<&TaskSets>,
-) -> Result<(), Refused> {
+) -> Result<(), ApiError> {
     let Some(owned) = owned.filter(|owned| **owned != TaskSets::default()) else { return Ok(()) };
     let ids: BTreeSet<&str> = topology.subtopologies.iter().map(|sub| &*sub.id).collect();
     let all = [&owned.active, &owned.standby, &owned.warmup];
@@ -497,7 +505,7 @@ fn check_owned(
         let tasks = configured.tasks.get(id).copied().unwrap_or(i32::MAX);
         if !ids.contains(&**id) || !(0..tasks).contains(&partition) {
             let text = format!("Task {id}_{partition} is not in the application's topology.");
-            return Err(Refused::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{
     calls::StreamsHeartbeatCall,
     records::{
-        Endpoint, Held, Pairs, StreamsChange, StreamsCurrentValue, StreamsMemberValue,
+        Endpoint, OwnedTasks, Pairs, StreamsChange, StreamsCurrentValue, StreamsMemberValue,
         StreamsRecord, TaskEpochs, TaskSets, Tasks,
     },
 };
@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct StreamsMember {
     pub(crate) id: Arc<str>,
     pub(crate) epoch: i32,
-    /// A call in this epoch is let in too: the answer that told the next one may be lost.
+    /// A call in this epoch is accepted too: the response with the next one may be lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) instance_id: Option<Arc<str>>,
@@ -33,9 +33,9 @@ pub(crate) struct StreamsMember {
     pub(crate) endpoint: Option<Endpoint>,
     pub(crate) tags: Pairs,
     /// What it may use.
-    pub(crate) assigned: Held,
+    pub(crate) assigned: OwnedTasks,
     /// What it must give back.
-    pub(crate) revoking: Held,
+    pub(crate) revoking: OwnedTasks,
 }
 
 impl StreamsMember {
@@ -54,8 +54,8 @@ impl StreamsMember {
             process_id: Arc::default(),
             endpoint: None,
             tags: Pairs::new(),
-            assigned: Held::default(),
-            revoking: Held::default(),
+            assigned: OwnedTasks::default(),
+            revoking: OwnedTasks::default(),
         }
     }
 
@@ -66,12 +66,12 @@ impl StreamsMember {
 
     /// Whether it has nothing to do.
     pub(crate) fn is_idle(&self) -> bool {
-        self.assigned == Held::default()
+        self.assigned == OwnedTasks::default()
     }
 
     /// The epoch in which it got an active task that it has or has to give back.
     pub(super) fn active_since(&self, subtopology: &str, partition: PartitionId) -> Option<i32> {
-        let of = |held: &Held| held.active.get(subtopology)?.get(&partition).copied();
+        let of = |held: &OwnedTasks| held.active.get(subtopology)?.get(&partition).copied();
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
@@ -108,9 +108,9 @@ impl StreamsMember {
 
     /// Whether assignments may come out otherwise for what it says now.
     pub(super) fn counts_otherwise(&self, before: &Self) -> bool {
-        let said =
+        let describe =
             |m: &Self| (m.topology_epoch, m.rack.clone(), m.tags.clone(), m.process_id.clone());
-        said(self) != said(before)
+        describe(self) != describe(before)
     }
 
     /// With what its records say.
@@ -188,8 +188,8 @@ pub(super) fn without_epochs(tasks: &TaskEpochs) -> Tasks {
     tasks.iter().map(|(id, p)| (id.clone(), p.keys().copied().collect())).collect()
 }
 
-/// What a member may use, as it is told.
-pub(crate) fn told(held: &Held) -> TaskSets {
+/// What a member may use, as sent to it.
+pub(crate) fn usable_tasks(held: &OwnedTasks) -> TaskSets {
     TaskSets {
         active: without_epochs(&held.active),
         standby: held.standby.clone(),
@@ -207,7 +207,7 @@ pub(super) fn put(tasks: &mut Tasks, id: &Arc<str>, partition: PartitionId) {
     tasks.entry(id.clone()).or_default().insert(partition);
 }
 
-/// Takes a task out; tells whether it was there.
+/// Takes a task out; returns whether it was there.
 pub(super) fn take(tasks: &mut Tasks, id: &str, partition: PartitionId) -> bool {
     let Some(partitions) = tasks.get_mut(id) else { return false };
     let was = partitions.remove(&partition);

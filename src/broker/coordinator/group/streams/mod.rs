@@ -3,7 +3,7 @@
 //!
 //! `topology` decides what the topology needs of the cluster's topics. `heartbeat` takes a heartbeat
 //! through its steps, on the same index and timers as consumer groups: `target` (the target of all, by
-//! `assignor` and `warmups`), `reconcile` (the member's next step towards it), `answer` (what it is told).
+//! `assignor` and `warmups`), `reconcile` (the member's next step towards it) and `response`.
 //! `group` and `member` are the state, `groups` what a shard does with them beside, `commits` says
 //! which offsets are let in, `descriptions` keeps what applications say of their topologies.
 //!
@@ -12,7 +12,6 @@
 //!
 //! Does not know how topics are made, nor who may make them: it only says which are missing.
 
-mod answer;
 pub(crate) mod assignor;
 pub mod calls;
 pub(in crate::coordinator::group) mod commits;
@@ -25,6 +24,7 @@ mod reconcile;
 pub mod records;
 #[cfg(test)]
 mod records_test;
+mod response;
 mod target;
 pub mod topology;
 mod warmups;

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use super::{
     group::StreamsGroup,
     member::{StreamsMember, each, each_since, has, put, take},
-    records::{Held, TaskSets, Tasks},
+    records::{OwnedTasks, TaskSets, Tasks},
 };
 use crate::{
     base::{Mutant, PartitionId, mutant},
@@ -82,7 +82,10 @@ impl Reconciliation<'_> {
             MemberState::UnrevokedPartitions => {
                 // It gave back what it had to, and hears so by another epoch.
                 let epoch = member.epoch.saturating_add(1).min(self.target_epoch);
-                self.next(&StreamsMember { revoking: Held::default(), ..member.clone() }, epoch)
+                self.next(
+                    &StreamsMember { revoking: OwnedTasks::default(), ..member.clone() },
+                    epoch,
+                )
             }
             MemberState::Stable | MemberState::UnreleasedPartitions => {
                 self.next(member, member.epoch)
@@ -92,7 +95,7 @@ impl Reconciliation<'_> {
                 if self.owned.is_none_or(|owned| *owned != TaskSets::default()) {
                     return Err(UnknownState);
                 }
-                let (assigned, revoking) = (Held::default(), Held::default());
+                let (assigned, revoking) = (OwnedTasks::default(), OwnedTasks::default());
                 let member = StreamsMember { assigned, revoking, ..member.clone() };
                 self.next(&member, self.target_epoch)
             }
@@ -100,8 +103,8 @@ impl Reconciliation<'_> {
     }
 
     /// Whether the member may have some of `revoking` still; so it is while it does not say.
-    fn still_has(&self, revoking: &Held) -> bool {
-        let Some(owned) = self.owned else { return *revoking != Held::default() };
+    fn still_has(&self, revoking: &OwnedTasks) -> bool {
+        let Some(owned) = self.owned else { return *revoking != OwnedTasks::default() };
         each_since(&revoking.active).any(|(id, p, _)| has(&owned.active, id, p))
             || each(&revoking.standby).any(|(id, p)| has(&owned.standby, id, p))
             || each(&revoking.warmup).any(|(id, p)| has(&owned.warmup, id, p))
@@ -123,14 +126,14 @@ impl Reconciliation<'_> {
             true => MemberState::UnreleasedPartitions,
             false => MemberState::Stable,
         };
-        (next.assigned, next.revoking) = (assigned, Held::default());
+        (next.assigned, next.revoking) = (assigned, OwnedTasks::default());
         next
     }
 
     /// What stays of `has_now`, in its role or in another, and what goes.
-    fn kept(&self, has_now: &Held) -> (Held, Held) {
+    fn kept(&self, has_now: &OwnedTasks) -> (OwnedTasks, OwnedTasks) {
         let target = self.target;
-        let (mut assigned, mut revoking) = (Held::default(), Held::default());
+        let (mut assigned, mut revoking) = (OwnedTasks::default(), OwnedTasks::default());
         for (id, partition, since) in each_since(&has_now.active) {
             let stays = has(&target.active, id, partition);
             let into = if stays { &mut assigned } else { &mut revoking };
@@ -158,10 +161,10 @@ impl Reconciliation<'_> {
         (assigned, revoking)
     }
 
-    /// Adds what is free; tells whether something is not.
-    fn grant(&self, member: &StreamsMember, assigned: &mut Held) -> bool {
+    /// Adds what is free; returns whether something is not.
+    fn grant(&self, member: &StreamsMember, assigned: &mut OwnedTasks) -> bool {
         let target = self.target;
-        let lacks = |held: &Held| {
+        let lacks = |held: &OwnedTasks| {
             each(&target.active)
                 .any(|(id, p)| !held.active.get(id).is_some_and(|a| a.contains_key(&p)))
                 || each(&target.standby).any(|(id, p)| !has(&held.standby, id, p))
@@ -180,7 +183,7 @@ impl Reconciliation<'_> {
                 partitions.insert(partition, self.target_epoch);
             }
         }
-        let mut follow = |wanted: &Tasks, into: fn(&mut Held) -> &mut Tasks| {
+        let mut follow = |wanted: &Tasks, into: fn(&mut OwnedTasks) -> &mut Tasks| {
             for (id, partition) in each(wanted).filter(|(id, p)| others.let_follow(id, *p)) {
                 put(into(assigned), id, partition);
             }
@@ -210,7 +213,7 @@ mod tests {
         StreamsMember {
             epoch: 1,
             process_id: process.into(),
-            assigned: Held {
+            assigned: OwnedTasks {
                 active: has.active.into_iter().map(since).collect(),
                 standby: has.standby,
                 warmup: Tasks::new(),
@@ -287,10 +290,10 @@ mod tests {
     fn a_state_from_the_future_is_given_up() {
         let odd = StreamsMember { state: MemberState::Unknown, ..member("a", "p", &[0], &[]) };
         let (all, target) = (group(&[&odd]), tasks(&[0], &[]));
-        let ask = |owned| {
+        let send = |owned| {
             Reconciliation { group: &all, target_epoch: 5, target: &target, owned }.step(&odd)
         };
-        assert_eq!(ask(None), Err(UnknownState));
-        assert_eq!(ask(Some(&TaskSets::default())).unwrap().epoch, 5);
+        assert_eq!(send(None), Err(UnknownState));
+        assert_eq!(send(Some(&TaskSets::default())).unwrap().epoch, 5);
     }
 }

@@ -39,7 +39,7 @@ pub struct TaskSets<A = Tasks> {
 }
 
 /// What a member has.
-pub type Held = TaskSets<TaskEpochs>;
+pub type OwnedTasks = TaskSets<TaskEpochs>;
 
 /// Names and values in their order.
 pub type Pairs = Vec<(Arc<str>, Arc<str>)>;
@@ -104,7 +104,7 @@ pub struct StreamsMemberValue {
     pub tags: Pairs,
 }
 
-/// Where an application instance answers interactive queries: host and port.
+/// Where an application instance serves interactive queries: host and port.
 pub type Endpoint = (Arc<str>, u16);
 
 /// `StreamsGroupCurrentMemberAssignmentValue`.
@@ -117,9 +117,9 @@ pub struct StreamsCurrentValue {
     /// Kafka's number of the member's state.
     pub state: i8,
     /// What it may use.
-    pub assigned: Held,
+    pub assigned: OwnedTasks,
     /// What it must give back.
-    pub revoking: Held,
+    pub revoking: OwnedTasks,
 }
 
 const EPOCH: i16 = 17;
@@ -135,7 +135,7 @@ impl StreamsRecord {
         let tasks = |t: &Tasks| t.iter().map(|(id, p)| id.len() + 4 * p.len() + 2).sum::<usize>();
         let epochs =
             |t: &TaskEpochs| t.iter().map(|(id, p)| id.len() + 8 * p.len() + 4).sum::<usize>();
-        let held = |h: &Held| epochs(&h.active) + tasks(&h.standby) + tasks(&h.warmup);
+        let held = |h: &OwnedTasks| epochs(&h.active) + tasks(&h.standby) + tasks(&h.warmup);
         let own = match &self.change {
             StreamsChange::Epoch(_) | StreamsChange::TargetEpoch(_) => 32,
             StreamsChange::Member(id, _) => id.len() + 128,
@@ -347,7 +347,7 @@ impl StreamsCurrentValue {
 }
 
 /// Epochs that are missing, or not one a partition, are the member's.
-fn decode_held(value: &mut Reader<'_>, epoch: i32) -> Result<Held, RecordError> {
+fn decode_held(value: &mut Reader<'_>, epoch: i32) -> Result<OwnedTasks, RecordError> {
     let active = value.list("activeTasks", |v| {
         let id = v.string("subtopologyId")?;
         let partitions = v.list("partitions", |v| v.i32("partition"))?;
@@ -364,7 +364,7 @@ fn decode_held(value: &mut Reader<'_>, epoch: i32) -> Result<Held, RecordError> 
         }
         Ok((id, partitions.into_iter().zip(epochs).collect::<BTreeMap<_, _>>()))
     })?;
-    Ok(Held {
+    Ok(OwnedTasks {
         active: active.into_iter().filter(|(_, p)| !p.is_empty()).collect(),
         standby: decode_tasks(value)?,
         warmup: decode_tasks(value)?,

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::{
     records::{
-        Held, StreamsChange, StreamsCurrentValue, StreamsEpoch, StreamsMemberValue, StreamsRecord,
-        TaskSets, Tasks,
+        OwnedTasks, StreamsChange, StreamsCurrentValue, StreamsEpoch, StreamsMemberValue,
+        StreamsRecord, TaskSets, Tasks,
     },
     topology::{Copartition, InternalTopic, Subtopology, Topology},
 };
@@ -63,13 +63,13 @@ fn records_are_kafkas_byte_for_byte() {
     assert_eq!(&*value.unwrap(), b"\0\0\x02\x020\x02\0\0\0\x01\0\x01\x01\0");
 
     let active = [("0".into(), [(1, 7)].into())].into();
-    let assigned = Held { active, standby: tasks, ..Held::default() };
+    let assigned = OwnedTasks { active, standby: tasks, ..OwnedTasks::default() };
     let current = StreamsCurrentValue {
         epoch: 3,
         previous_epoch: 2,
         state: 1,
         assigned,
-        revoking: Held::default(),
+        revoking: OwnedTasks::default(),
     };
     let (key, value) = round_trip(StreamsChange::Current("m".into(), Some(current)));
     assert_eq!(&*key, b"\0\x16\0\x01g\0\x01m");

@@ -2,8 +2,8 @@
 //! topics have, which are missing, and how many tasks there are (`InternalTopicManager`,
 //! `RepartitionTopics`, `CopartitionedTopicsEnforcer`, `ChangelogTopics`). Synchronous.
 //!
-//! An internal topic that exists counts as it is, unless the topology asks for another number. So a
-//! group that was begun elsewhere goes on, whatever order its numbers were once decided in.
+//! An internal topic that exists is used as it is, unless the topology requires another number. So
+//! a group that was begun elsewhere goes on, whatever order its numbers were once decided in.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -71,7 +71,7 @@ pub struct Copartition {
 
 /// Why a topology cannot be processed for now.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Trouble {
+pub enum TopologyError {
     /// Topics that others write do not exist.
     MissingSources(String),
     /// Topics do not have the number of partitions that they need.
@@ -84,7 +84,7 @@ pub enum Trouble {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Configured {
     /// `None` if it can be processed.
-    pub trouble: Option<Trouble>,
+    pub topology_error: Option<TopologyError>,
     /// Tasks by subtopology, as far as they are known.
     pub tasks: BTreeMap<Arc<str>, i32>,
     /// Partitions of the internal topics, as far as they are decided.
@@ -123,11 +123,11 @@ impl Topology {
 
     /// The subtopology that reads `topic`.
     #[must_use]
-    pub fn reader_of(&self, topic: &str) -> Option<&Subtopology> {
+    pub(crate) fn reader_of(&self, topic: &str) -> Option<&Subtopology> {
         self.subtopologies.iter().find(|s| s.inputs().any(|input| **input == *topic))
     }
 
-    /// What it needs of the topics that `partitions_of` tells.
+    /// What it needs of the topics that `partitions_of` reports.
     ///
     /// # Errors
     /// In words, what is wrong with the topology itself.
@@ -143,13 +143,17 @@ impl Topology {
             .filter(|name| !numbers.0.contains_key(*name))
             .collect();
         if !missing.is_empty() {
-            let trouble = Trouble::MissingSources(named("Source topics", &missing, "are missing"));
-            return Ok(Configured { trouble: Some(trouble), ..Configured::default() });
+            let topology_error =
+                TopologyError::MissingSources(named("Source topics", &missing, "are missing"));
+            return Ok(Configured {
+                topology_error: Some(topology_error),
+                ..Configured::default()
+            });
         }
         let mut numbers = numbers.repartitions(self)?;
         if let Err(why) = numbers.copartition(self, &partitions_of) {
-            let trouble = Some(Trouble::Partitions(why));
-            return Ok(Configured { trouble, ..Configured::default() });
+            let topology_error = Some(TopologyError::Partitions(why));
+            return Ok(Configured { topology_error, ..Configured::default() });
         }
         Ok(numbers.complete(self, &partitions_of))
     }
@@ -157,13 +161,13 @@ impl Topology {
 
 impl Subtopology {
     /// All topics that it reads.
-    pub fn inputs(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub(crate) fn inputs(&self) -> impl Iterator<Item = &Arc<str>> {
         self.sources.iter().chain(self.repartitions.iter().map(|t| &t.name))
     }
 
     /// Whether it keeps state that can be restored.
     #[must_use]
-    pub fn is_stateful(&self) -> bool {
+    pub(crate) fn is_stateful(&self) -> bool {
         !self.changelogs.is_empty()
     }
 }
@@ -345,11 +349,11 @@ impl Numbers {
             }
         }
         let names = missing.keys().collect();
-        done.trouble = match wrong {
-            Some(why) => Some(Trouble::Partitions(why)),
+        done.topology_error = match wrong {
+            Some(why) => Some(TopologyError::Partitions(why)),
             None if !missing.is_empty() => {
                 let why = named("Internal topics", &names, "have not been created yet");
-                Some(Trouble::MissingInternal(why))
+                Some(TopologyError::MissingInternal(why))
             }
             None => None,
         };

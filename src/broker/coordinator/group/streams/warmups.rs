@@ -31,12 +31,12 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// From what members told of themselves: offsets and end offsets.
+    /// From what members reported: offsets and end offsets.
     pub(super) fn of(
-        told: impl Iterator<Item = (&'a StreamsMember, &'a [Arc<TaskOffsets>; 2])>,
+        reported: impl Iterator<Item = (&'a StreamsMember, &'a [Arc<TaskOffsets>; 2])>,
     ) -> Self {
         let mut out = Self::default();
-        for (member, [offsets, ends]) in told {
+        for (member, [offsets, ends]) in reported {
             for ((id, partition), offset) in offsets.iter().chain(&**ends) {
                 let end = out.ends.entry((&**id, *partition)).or_default();
                 *end = (*end).max(*offset);
@@ -132,7 +132,7 @@ mod tests {
     /// The first had all four tasks, and the second shall have two to four of them.
     fn refined(copied: &[(i32, i64)], begun: &[i32], ideal: [&[i32]; 2]) -> [TaskSets; 2] {
         let members = [member("a"), member("b")];
-        let told = [
+        let reported = [
             [state(&[(0, 100), (1, 100), (2, 100), (3, 5)]), Arc::default()],
             [state(copied), Arc::default()],
         ];
@@ -148,7 +148,7 @@ mod tests {
             .collect();
         let mut shares = ideal.map(active);
         shares[0].standby = tasks(ideal[1]);
-        refine(&mut shares, &candidates, &Progress::of(members.iter().zip(&told)), TWO);
+        refine(&mut shares, &candidates, &Progress::of(members.iter().zip(&reported)), TWO);
         shares
     }
 

@@ -50,7 +50,7 @@ pub struct Remote {
     pub log_end: Offset,
     /// Its log start offset; -1 before its first fetch.
     pub log_start: Offset,
-    /// Its broker epoch, as its last fetch told; `None` before the first.
+    /// Its broker epoch, as its last fetch reported; `None` before the first.
     pub broker_epoch: Option<i64>,
     /// When it last had all that the leader had.
     caught_up: Option<Mono>,
@@ -82,7 +82,7 @@ impl Remote {
 
     /// When it last had all that the leader had.
     #[must_use]
-    pub fn caught_up_at(&self) -> Option<Mono> {
+    pub(crate) fn caught_up_at(&self) -> Option<Mono> {
         self.caught_up
     }
 
@@ -117,7 +117,7 @@ impl Remote {
     }
 }
 
-/// An ISR that the controller is asked to commit (AlterPartition, KIP-497).
+/// An ISR proposed to the controller (AlterPartition, KIP-497).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrProposal {
     /// The leader epoch of the proposer.
@@ -132,7 +132,7 @@ pub struct IsrProposal {
 
 /// A partition as the controller committed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IsrAnswer {
+pub struct CommittedIsr {
     /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch.
@@ -141,15 +141,15 @@ pub struct IsrAnswer {
     pub isr: Vec<NodeId>,
 }
 
-/// What follows from an answer.
+/// What follows from a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum IsrNext {
-    /// Nothing; or the metadata will tell.
+pub(crate) enum IsrNext {
+    /// Nothing; or the metadata will follow.
     Wait,
     /// The ISR is committed; the partition has this partition epoch now.
     Committed(i32),
     /// There may be something to propose later.
-    AskAgain,
+    RetryLater,
 }
 
 #[derive(Debug)]
@@ -164,7 +164,7 @@ struct Proposed {
 
 /// What is true of the log and the clock when the leader decides something.
 #[derive(Debug, Clone, Copy)]
-pub struct Standing<'a> {
+pub struct LeaderView<'a> {
     /// The leader's own log end.
     pub end: Offset,
     /// How much of its own log counts for the high watermark: in the durable mode what is flushed.
@@ -240,7 +240,7 @@ impl Leader {
     }
 
     /// Goes on with a changed registration, under a new leader epoch or the same. A proposal that
-    /// was under way is either what `registration` tells of, or can no longer be accepted: the
+    /// was under way is either what `registration` contains, or can no longer be accepted: the
     /// controller takes one only for the partition epoch it was made at.
     pub fn update(&mut self, registration: &PartitionRegistration, end: Offset, now: Mono) {
         self.assign(registration);
@@ -325,7 +325,7 @@ impl Leader {
 
     /// `min.insync.replicas`, as far as there are so many replicas.
     #[must_use]
-    pub fn min_isr(&self, configured: usize) -> usize {
+    pub(crate) fn min_isr(&self, configured: usize) -> usize {
         configured.min(self.replication_factor)
     }
 
@@ -351,7 +351,7 @@ impl Leader {
     /// otherwise, and for any epoch of an active broker but its own (KIP-903). Kafka accepts a
     /// higher one, but that may be of a clone of the cluster: its position would count as the real
     /// follower's, and on an idle partition no later fetch would correct it.
-    pub fn check_follower(
+    pub(crate) fn check_follower(
         &self,
         replica: NodeId,
         replica_epoch: i64,
@@ -384,44 +384,44 @@ impl Leader {
     /// Whether `remote` may be in an ISR: active, and heard of in this life. Of one that fetched without
     /// an epoch nobody knows whether it still has what it had then.
     fn is_eligible(remote: &Remote, brokers: &Brokers) -> bool {
-        let (Some(told), Some(known)) = (remote.broker_epoch, brokers.active_epoch(remote.id))
+        let (Some(reported), Some(known)) = (remote.broker_epoch, brokers.active_epoch(remote.id))
         else {
             return false;
         };
-        told == known
+        reported == known
     }
 
     /// How far every member of the maximal ISR has come, and every follower that is caught up and
     /// about to join it: or the high watermark would run away from it for ever. `None` while the
     /// committed ISR is below `min.insync.replicas`.
     #[must_use]
-    pub fn reached(&self, standing: &Standing<'_>) -> Option<Offset> {
-        if self.isr.len() < self.min_isr(standing.min_isr) {
+    pub(crate) fn reached(&self, view: &LeaderView<'_>) -> Option<Offset> {
+        if self.isr.len() < self.min_isr(view.min_isr) {
             return None;
         }
-        let mut reached = standing.own;
+        let mut reached = view.own;
         if mutant(Mutant::HighWatermarkIsLogEnd) {
             return Some(reached);
         }
-        for remote in self.remotes.iter().filter(|r| r.log_end < standing.own) {
-            if self.is_in_or_joining(remote, standing) {
+        for remote in self.remotes.iter().filter(|r| r.log_end < view.own) {
+            if self.is_in_or_joining(remote, view) {
                 reached = reached.min(remote.log_end);
             }
         }
         Some(reached)
     }
 
-    fn is_in_or_joining(&self, remote: &Remote, standing: &Standing<'_>) -> bool {
+    fn is_in_or_joining(&self, remote: &Remote, view: &LeaderView<'_>) -> bool {
         self.isr.contains(&remote.id)
             || self.is_added(remote.id)
             || (remote.admission == Admission::Open
-                && remote.is_caught_up(standing.end, standing.now, standing.lag_max)
-                && Self::is_eligible(remote, standing.brokers))
+                && remote.is_caught_up(view.end, view.now, view.lag_max)
+                && Self::is_eligible(remote, view.brokers))
     }
 
     /// The lowest log start offset of this replica, whose own is `own`, and of the followers on
     /// brokers that are alive: below it nobody has records (`Partition.lowWatermarkIfLeader`). -1
-    /// while a follower has yet to tell its own.
+    /// while a follower has yet to report its own.
     #[must_use]
     pub fn low_watermark(&self, own: Offset, brokers: &Brokers) -> Offset {
         let alive = self.remotes.iter().filter(|r| brokers.is_alive(r.id));
@@ -430,12 +430,12 @@ impl Leader {
 
     /// Whether [`Leader::propose`] has something that is not for time to bring about.
     #[must_use]
-    pub fn is_due(&self, standing: &Standing<'_>) -> bool {
+    pub fn is_due(&self, view: &LeaderView<'_>) -> bool {
         match &self.proposed {
             Some(proposed) => !proposed.sent && !proposed.stale,
             None => {
                 self.recovery == LeaderRecoveryState::Recovering
-                    || self.remotes.iter().any(|r| self.may_join(r, standing))
+                    || self.remotes.iter().any(|r| self.may_join(r, view))
             }
         }
     }
@@ -444,25 +444,21 @@ impl Leader {
     /// epoch: before, it may lack what earlier leaders committed. One that lacks anything must be
     /// heard of, or it would join only to be put out again. It must also have deleted what the
     /// leader has: elected, it would serve those records again.
-    fn may_join(&self, remote: &Remote, standing: &Standing<'_>) -> bool {
-        let recently = |at| standing.now.since(at) <= standing.lag_max;
-        (remote.log_end == standing.end || remote.fetched.is_some_and(recently))
-            && remote.log_end >= standing.high_watermark
+    fn may_join(&self, remote: &Remote, view: &LeaderView<'_>) -> bool {
+        let recently = |at| view.now.since(at) <= view.lag_max;
+        (remote.log_end == view.end || remote.fetched.is_some_and(recently))
+            && remote.log_end >= view.high_watermark
             && remote.log_end >= self.epoch_start
-            && (!self.is_leaving || remote.log_end >= self.acked_end.min(standing.end))
+            && (!self.is_leaving || remote.log_end >= self.acked_end.min(view.end))
             && remote.log_start.max(0) >= self.required_start
             && remote.admission != Admission::Rejected
             && !self.isr.contains(&remote.id)
-            && Self::is_eligible(remote, standing.brokers)
+            && Self::is_eligible(remote, view.brokers)
     }
 
-    /// What to ask the controller for now, if anything: a proposal that must be sent again, an
+    /// What to send to the controller now, if anything: a proposal that must be sent again, an
     /// expansion, a shrink, or the end of recovery. It counts as sent with this.
-    pub fn propose(
-        &mut self,
-        partition_epoch: i32,
-        standing: &Standing<'_>,
-    ) -> Option<IsrProposal> {
+    pub fn propose(&mut self, partition_epoch: i32, view: &LeaderView<'_>) -> Option<IsrProposal> {
         if let Some(proposed) = &mut self.proposed {
             let again = !proposed.sent && !proposed.stale;
             proposed.sent |= again;
@@ -472,20 +468,19 @@ impl Leader {
             remote.admission = Admission::Doubtful;
         }
         // An expansion that is rejected again and again must not keep the ISR from shrinking.
-        let shrinks = self.isr.iter().any(|id| self.is_out_of_sync(*id, standing));
-        let joins = |r: &&Remote| {
-            self.may_join(r, standing) && (r.admission == Admission::Open || !shrinks)
-        };
+        let shrinks = self.isr.iter().any(|id| self.is_out_of_sync(*id, view));
+        let joins =
+            |r: &&Remote| self.may_join(r, view) && (r.admission == Admission::Open || !shrinks);
         let mut isr: Vec<NodeId> = self.isr.to_vec();
         isr.extend(self.remotes.iter().filter(joins).map(|r| r.id));
         if isr.len() == self.isr.len() {
-            isr.retain(|id| !self.is_out_of_sync(*id, standing));
+            isr.retain(|id| !self.is_out_of_sync(*id, view));
         }
         let recovered = self.recovery == LeaderRecoveryState::Recovering;
         if isr.len() == self.isr.len() && !recovered {
             return None;
         }
-        let with_epoch = |id: NodeId| (id, self.broker_epoch(id, standing.brokers));
+        let with_epoch = |id: NodeId| (id, self.broker_epoch(id, view.brokers));
         let proposal = IsrProposal {
             leader_epoch: self.epoch,
             partition_epoch,
@@ -501,9 +496,9 @@ impl Leader {
         Some(proposal)
     }
 
-    fn is_out_of_sync(&self, id: NodeId, standing: &Standing<'_>) -> bool {
+    fn is_out_of_sync(&self, id: NodeId, view: &LeaderView<'_>) -> bool {
         let remote = self.remotes.iter().find(|r| r.id == id);
-        let caught_up = |r: &Remote| r.is_caught_up(standing.end, standing.now, standing.lag_max);
+        let caught_up = |r: &Remote| r.is_caught_up(view.end, view.now, view.lag_max);
         id != self.me && !remote.is_some_and(caught_up)
     }
 
@@ -516,38 +511,38 @@ impl Leader {
         self.remotes.iter().find(|r| r.id == id).and_then(|r| r.broker_epoch).unwrap_or(-1)
     }
 
-    /// The controller answered `proposal`. An answer to another one than the present changes
+    /// The controller replied to `proposal`. A reply to another one than the present changes
     /// nothing.
-    pub fn answered(
+    pub(crate) fn on_response(
         &mut self,
         proposal: &IsrProposal,
-        answer: Result<IsrAnswer, ErrorCode>,
+        result: Result<CommittedIsr, ErrorCode>,
     ) -> IsrNext {
         let Some(proposed) = self.proposed.as_mut().filter(|p| p.proposal == *proposal) else {
             return IsrNext::Wait;
         };
-        match answer {
-            Ok(answer) => {
-                let fits = answer.leader_epoch == proposal.leader_epoch
-                    && answer.partition_epoch >= proposal.partition_epoch;
+        match result {
+            Ok(result) => {
+                let fits = result.leader_epoch == proposal.leader_epoch
+                    && result.partition_epoch >= proposal.partition_epoch;
                 if !fits {
                     proposed.stale = true;
                     return IsrNext::Wait;
                 }
-                if self.isr.iter().any(|id| !answer.isr.contains(id)) {
-                    // Only the metadata tells whether that member has entered the ELR.
+                if self.isr.iter().any(|id| !result.isr.contains(id)) {
+                    // Only the metadata shows whether that member has entered the ELR.
                     self.replication_factor = self.remotes.len() + 1;
                 }
-                self.commit_isr(answer.isr.into());
+                self.commit_isr(result.isr.into());
                 self.mark_left_out(proposal, Admission::Doubtful);
                 self.recovery = proposal.recovery;
-                IsrNext::Committed(answer.partition_epoch)
+                IsrNext::Committed(result.partition_epoch)
             }
             // The controller knew this partition epoch and did not do it: nothing is open.
             Err(ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted) => {
                 self.mark_left_out(proposal, Admission::Rejected);
                 self.proposed = None;
-                IsrNext::AskAgain
+                IsrNext::RetryLater
             }
             Err(
                 ErrorCode::UnknownTopicId
@@ -562,7 +557,7 @@ impl Leader {
             }
             Err(_) => {
                 proposed.sent = false;
-                IsrNext::AskAgain
+                IsrNext::RetryLater
             }
         }
     }
@@ -570,21 +565,15 @@ impl Leader {
     /// Whether somebody must look again when time has passed: a follower lags that is in the ISR,
     /// or that the high watermark waits for.
     #[must_use]
-    pub fn lags(&self, standing: &Standing<'_>) -> bool {
+    pub fn lags(&self, view: &LeaderView<'_>) -> bool {
         let lags = |r: &Remote| {
-            let counts = self.isr.contains(&r.id)
-                || r.is_caught_up(standing.end, standing.now, standing.lag_max);
-            counts && r.log_end != standing.end
+            let counts =
+                self.isr.contains(&r.id) || r.is_caught_up(view.end, view.now, view.lag_max);
+            counts && r.log_end != view.end
         };
         self.remotes.iter().any(lags)
     }
 
-    /// Whether the high watermark waits for followers, and each of them has been silent for longer
-    /// than `silence`.
-    #[must_use]
-    pub fn hears_nobody(&self, now: Mono, silence: Duration) -> bool {
-        self.rivals_are_silent(0, now, silence)
-    }
 
     /// Whether somebody looks again when time has passed.
     #[must_use]
@@ -593,7 +582,7 @@ impl Leader {
     }
 
     /// Notes whether somebody does.
-    pub fn set_watched(&mut self, watched: bool) {
+    pub(crate) fn set_watched(&mut self, watched: bool) {
         self.watched = watched;
     }
 }

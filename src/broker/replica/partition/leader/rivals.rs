@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Leader, Remote, Standing};
+use super::{Leader, LeaderView, Remote};
 use crate::base::{Mono, Offset};
 
 impl Leader {
@@ -39,13 +39,13 @@ impl Leader {
     /// Unless an open proposal adds one: the controller accepts that once the broker is back.
     pub(in crate::replica) fn heirs<'a>(
         &'a self,
-        standing: &'a Standing<'_>,
+        view: &'a LeaderView<'_>,
     ) -> impl Iterator<Item = &'a Remote> {
-        let has_elr = self.isr.len() < self.min_isr(standing.min_isr);
+        let has_elr = self.isr.len() < self.min_isr(view.min_isr);
         self.remotes.iter().filter(move |r| {
-            let is_active = standing.brokers.active_epoch(r.id).is_some();
+            let is_active = view.brokers.active_epoch(r.id).is_some();
             let is_proposed = self.is_added(r.id) && !self.isr.contains(&r.id);
-            is_proposed || (is_active && (has_elr || self.is_in_or_joining(r, standing)))
+            is_proposed || (is_active && (has_elr || self.is_in_or_joining(r, view)))
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What administrators ask about groups of all kinds: ListGroups, DescribeGroups, DeleteGroups.
+//! Admin requests about groups of all kinds: ListGroups, DescribeGroups, DeleteGroups.
 
 use std::sync::Arc;
 
@@ -46,7 +46,8 @@ pub(crate) fn describe_groups(
     let mut response = DescribeGroupsResponse { groups, ..Default::default() };
     for group in &mut response.groups {
         let is_shown = with_operations && group.error_code == ErrorCode::None;
-        group.authorized_operations = if is_shown { allowed::GROUP } else { allowed::NOT_ASKED };
+        group.authorized_operations =
+            if is_shown { allowed::GROUP } else { allowed::NOT_REQUESTED };
     }
     response
 }
@@ -107,7 +108,7 @@ impl Coordinators {
     }
 }
 
-/// Which groups a ListGroups asks for: by state (version 4) and by type (version 5), without
+/// Which groups a ListGroups requests: by state (version 4) and by type (version 5), without
 /// regard to case.
 fn list_filter(request: ListGroupsRequest) -> impl Fn(&ListedGroup) -> bool {
     let lower = |list: Vec<String>| -> Vec<String> {
@@ -155,7 +156,7 @@ fn described(group: DescribedGroup, version: i16) -> wire::DescribedGroup {
     }
 }
 
-/// A group that could not be asked.
+/// A group that could not be queried.
 fn not_described(group: &str, error_code: ErrorCode) -> wire::DescribedGroup {
     wire::DescribedGroup { error_code, group_id: group.to_owned(), ..Default::default() }
 }

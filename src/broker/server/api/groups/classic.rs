@@ -1,4 +1,4 @@
-//! What members of classic groups ask: JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
+//! Requests of classic group members: JoinGroup, SyncGroup, Heartbeat, LeaveGroup.
 
 use bytes::Bytes;
 
@@ -71,8 +71,8 @@ impl Coordinators {
         let member_id = request.member_id.clone();
         let reply = match join_call(request, version, client, self.unique(), self.settings()) {
             Ok(call) => {
-                let asked = self.ask(self.partition_of(&call.group), Call::Join(call)).await;
-                expect_reply!(asked, Reply::Join, |error| JoinReply::error("", error))
+                let result = self.call(self.partition_of(&call.group), Call::Join(call)).await;
+                expect_reply!(result, Reply::Join, |error| JoinReply::error("", error))
             }
             Err(error) => JoinReply::error(member_id, error),
         };
@@ -83,8 +83,8 @@ impl Coordinators {
     pub async fn sync_group(&self, request: SyncGroupRequest, version: i16) -> SyncGroupResponse {
         let reply = match sync_call(request, version) {
             Ok(call) => {
-                let asked = self.ask(self.partition_of(&call.group), Call::Sync(call)).await;
-                expect_reply!(asked, Reply::Sync, SyncReply::error)
+                let result = self.call(self.partition_of(&call.group), Call::Sync(call)).await;
+                expect_reply!(result, Reply::Sync, SyncReply::error)
             }
             Err(error) => SyncReply::error(error),
         };
@@ -95,8 +95,8 @@ impl Coordinators {
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> HeartbeatResponse {
         let error_code = match heartbeat_call(request) {
             Ok(call) => {
-                let asked = self.ask(self.partition_of(&call.group), Call::Heartbeat(call)).await;
-                expect_reply!(asked, Reply::Heartbeat, |error| match error {
+                let result = self.call(self.partition_of(&call.group), Call::Heartbeat(call)).await;
+                expect_reply!(result, Reply::Heartbeat, |error| match error {
                     ErrorCode::CoordinatorLoadInProgress => ErrorCode::None,
                     e => e,
                 })
@@ -114,8 +114,8 @@ impl Coordinators {
     ) -> LeaveGroupResponse {
         let reply = match leave_call(request, version) {
             Ok(call) => {
-                let asked = self.ask(self.partition_of(&call.group), Call::Leave(call)).await;
-                expect_reply!(asked, Reply::Leave, LeaveReply::error)
+                let result = self.call(self.partition_of(&call.group), Call::Leave(call)).await;
+                expect_reply!(result, Reply::Leave, LeaveReply::error)
             }
             Err(error) => LeaveReply::error(error),
         };

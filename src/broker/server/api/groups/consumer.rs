@@ -8,7 +8,7 @@ use crate::{
             calls::{Call, Reply},
             consumer::{
                 calls::{ConsumerHeartbeatCall, ConsumerHeartbeatReply, DescribedConsumerGroup},
-                heartbeat::Refused,
+                heartbeat::ApiError,
                 member::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, without_epochs},
                 records::Partitions,
             },
@@ -101,11 +101,11 @@ impl Coordinators {
         let reply = match call {
             Ok(call) => {
                 let partition = self.partition_of(&call.group);
-                let asked = self.ask(partition, Call::ConsumerHeartbeat(Box::new(call))).await;
+                let result = self.call(partition, Call::ConsumerHeartbeat(Box::new(call))).await;
                 let failed = |error| ConsumerHeartbeatReply::error(error, None);
-                expect_reply!(asked, Reply::ConsumerHeartbeat, failed)
+                expect_reply!(result, Reply::ConsumerHeartbeat, failed)
             }
-            Err(Refused { error, message }) => ConsumerHeartbeatReply::error(error, message),
+            Err(ApiError { error, message }) => ConsumerHeartbeatReply::error(error, message),
         };
         heartbeat_response(reply)
     }
@@ -139,8 +139,8 @@ fn heartbeat_call(
     client: &Client,
     unique: [u8; 16],
     settings: &Settings,
-) -> Result<ConsumerHeartbeatCall, Refused> {
-    let invalid = |text: &str| Err(Refused::new(ErrorCode::InvalidRequest, text));
+) -> Result<ConsumerHeartbeatCall, ApiError> {
+    let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
     let epoch = request.member_epoch;
     let blank = |text: &Option<String>| text.as_ref().is_some_and(|t| t.trim().is_empty());
     let needs_id = version >= MEMBER_IDS_FROM || epoch > 0 || epoch == LEAVE_EPOCH;
@@ -175,7 +175,7 @@ fn heartbeat_call(
         && !offered().any(|name| name == wanted)
     {
         let offered: Vec<_> = offered().collect();
-        return Err(Refused::new(
+        return Err(ApiError::new(
             ErrorCode::UnsupportedAssignor,
             format!(
                 "ServerAssignor {wanted} is not supported. Supported assignors: {}.",

@@ -22,7 +22,7 @@ const KEY_TYPE_SHARE: i8 = 2;
 const SHARE_VERSION_MIN: i16 = 6;
 
 /// FindCoordinator. The topic that keeps groups, transactions, or share state is created at the first
-/// question.
+/// request.
 pub(crate) async fn find_coordinator(
     broker: &Broker,
     caller: &Caller,

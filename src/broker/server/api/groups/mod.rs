@@ -23,7 +23,7 @@ use crate::{
     base::{ErrorCode, PartitionId, Uuid},
     coordinator::{
         Client, Coordinators,
-        group::{calls::Sight, shard::Shard},
+        group::{calls::TopicFilter, shard::Shard},
     },
     metadata::{
         Image,
@@ -113,8 +113,8 @@ impl Coordinators {
 /// Who sends a request, as group descriptions show it.
 pub(crate) fn client(caller: &Caller) -> Client {
     let client = Client::new(Arc::clone(&caller.client_id), Arc::clone(&caller.host));
-    let sight = caller.access.as_ref().map(|access| Sight::of(access.sight()));
-    Client { sight: sight.unwrap_or_default(), ..client }
+    let topic_filter = caller.access.as_ref().map(|access| TopicFilter::of(access.topic_filter()));
+    Client { topic_filter: topic_filter.unwrap_or_default(), ..client }
 }
 
 /// A text that may be absent, as groups keep it.

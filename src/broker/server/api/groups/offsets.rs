@@ -31,7 +31,7 @@ use crate::{
 
 /// From this version on topics go by id.
 const TOPIC_IDS_FROM: i16 = 10;
-/// From this version on an OffsetFetch asks for several groups.
+/// From this version on an OffsetFetch requests several groups.
 const GROUPS_FROM: i16 = 8;
 
 /// OffsetCommit.
@@ -90,8 +90,8 @@ impl Coordinators {
         let mut commit = Commit::new(request, version, names);
         let reply = match commit.take_call() {
             Some(call) => {
-                let asked = self.ask(self.partition_of(&call.group), Call::Commit(call)).await;
-                expect_reply!(asked, Reply::Commit, CommitReply::error)
+                let result = self.call(self.partition_of(&call.group), Call::Commit(call)).await;
+                expect_reply!(result, Reply::Commit, CommitReply::error)
             }
             None => CommitReply::error(ErrorCode::None),
         };
@@ -116,8 +116,8 @@ impl Coordinators {
         names: &dyn TopicNames,
     ) -> wire::OffsetFetchResponseGroup {
         let partition = self.partition_of(&fetch.call.group);
-        let asked = self.ask(partition, Call::Fetch(fetch.call.clone())).await;
-        fetch.response(expect_reply!(asked, Reply::Fetch, FetchReply::error), names)
+        let result = self.call(partition, Call::Fetch(fetch.call.clone())).await;
+        fetch.response(expect_reply!(result, Reply::Fetch, FetchReply::error), names)
     }
 
     /// OffsetDelete.
@@ -129,9 +129,9 @@ impl Coordinators {
         match Delete::new(request, names) {
             Ok(delete) => {
                 let partition = self.partition_of(&delete.call.group);
-                let asked = self.ask(partition, Call::DeleteOffsets(delete.call.clone())).await;
+                let result = self.call(partition, Call::DeleteOffsets(delete.call.clone())).await;
                 delete.response(&expect_reply!(
-                    asked,
+                    result,
                     Reply::DeleteOffsets,
                     DeleteOffsetsReply::error
                 ))
@@ -144,7 +144,7 @@ impl Coordinators {
 /// Codes for partitions, in the order of the request; `None` while the group is to decide.
 pub(super) type Codes = Vec<(PartitionId, Option<ErrorCode>)>;
 
-/// Sorts the partitions of a topic into those that can be committed, and those that are answered at
+/// Sorts the partitions of a topic into those that can be committed, and those that get a result at
 /// once, because the topic may not be seen or does not have them.
 pub(super) fn sort(
     topic: Result<&str, ErrorCode>,
@@ -166,22 +166,22 @@ pub(super) fn sort(
     (codes, accepted)
 }
 
-/// Fills what the group decided into `codes`: its answers come in the order they were asked.
+/// Fills what the group decided into `codes`: its results come in request order.
 pub(super) fn decided(
     codes: Codes,
-    answers: &mut impl Iterator<Item = ErrorCode>,
+    responses: &mut impl Iterator<Item = ErrorCode>,
     error: ErrorCode,
 ) -> impl Iterator<Item = (PartitionId, ErrorCode)> {
     codes.into_iter().map(move |(partition, code)| {
         let decide = || match error {
-            ErrorCode::None => answers.next().unwrap_or(ErrorCode::UnknownServerError),
+            ErrorCode::None => responses.next().unwrap_or(ErrorCode::UnknownServerError),
             e => e,
         };
         (partition, code.unwrap_or_else(decide))
     })
 }
 
-/// An OffsetCommit on its way: the call, and the answers that are clear already.
+/// An OffsetCommit on its way: the call, and the results already known.
 #[derive(Debug)]
 struct Commit {
     call: CommitCall,
@@ -227,10 +227,10 @@ impl Commit {
     }
 
     fn response(self, reply: &CommitReply) -> OffsetCommitResponse {
-        let mut answers = reply.topics.iter().flat_map(|(_, _, p)| p.iter().map(|(_, e)| *e));
+        let mut responses = reply.topics.iter().flat_map(|(_, _, p)| p.iter().map(|(_, e)| *e));
         let topics = self.topics.into_iter().map(|(name, topic_id, codes)| {
             let partitions =
-                decided(codes, &mut answers, reply.error).map(|(partition_index, error_code)| {
+                decided(codes, &mut responses, reply.error).map(|(partition_index, error_code)| {
                     wire::OffsetCommitResponsePartition { partition_index, error_code }
                 });
             wire::OffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
@@ -256,7 +256,7 @@ fn resolve(
 #[derive(Debug)]
 struct Fetch {
     call: FetchCall,
-    /// Topics that are refused before the group is asked.
+    /// Topics that are rejected before the group is queried.
     refused: Vec<FetchedTopic>,
     version: i16,
 }
@@ -290,10 +290,10 @@ impl Fetch {
         names: &dyn TopicNames,
     ) -> Self {
         let mut refused = Vec::new();
-        let mut ask = |(name, topic_id, partitions): (String, Uuid, Vec<PartitionId>)| {
+        let mut send = |(name, topic_id, partitions): (String, Uuid, Vec<PartitionId>)| {
             let name = match resolve(&name, topic_id, version, names) {
                 Ok((name, _)) => name,
-                // By name, offsets may be asked for that outlived their topic.
+                // By name, offsets may be requested that outlived their topic.
                 Err(ErrorCode::UnknownTopicOrPartition) if version < TOPIC_IDS_FROM => name.into(),
                 Err(error) => {
                     refused.push(refuse(name.into(), topic_id, partitions, error));
@@ -303,7 +303,7 @@ impl Fetch {
             Some(FetchTopic { name, topic_id, partitions })
         };
         let mut topics: Option<Vec<_>> =
-            topics.map(|topics| topics.into_iter().filter_map(&mut ask).collect());
+            topics.map(|topics| topics.into_iter().filter_map(&mut send).collect());
         drop_repeats(topics.as_deref_mut().unwrap_or_default());
         let member_id = text(member_id);
         let group = group.into();
@@ -311,7 +311,7 @@ impl Fetch {
         Self { call, refused, version }
     }
 
-    /// The group's answer, with what was refused, and without what the client may not see.
+    /// The group's reply, with what was rejected, and without what the client may not see.
     fn response(self, reply: FetchReply, names: &dyn TopicNames) -> wire::OffsetFetchResponseGroup {
         let group_id = self.call.group.to_string();
         if reply.error != ErrorCode::None {
@@ -333,7 +333,7 @@ impl Fetch {
         wire::OffsetFetchResponseGroup { group_id, topics, ..Default::default() }
     }
 
-    /// Version 1 has room for errors in partitions only.
+    /// Version 1 has only per-partition errors.
     fn group_error(self, group_id: String, error: ErrorCode) -> wire::OffsetFetchResponseGroup {
         if self.version >= 2 {
             return wire::OffsetFetchResponseGroup {
@@ -342,15 +342,15 @@ impl Fetch {
                 ..Default::default()
             };
         }
-        let asked = self.call.topics.into_iter().flatten();
-        let topics = asked.map(|t| fetched(refuse(t.name, t.topic_id, t.partitions, error)));
+        let requested = self.call.topics.into_iter().flatten();
+        let topics = requested.map(|t| fetched(refuse(t.name, t.topic_id, t.partitions, error)));
         let topics = topics.chain(self.refused.into_iter().map(fetched)).collect();
         wire::OffsetFetchResponseGroup { group_id, topics, ..Default::default() }
     }
 }
 
 /// Each offset comes with up to 4 KiB of metadata, so a long list gets each partition once. A short
-/// one is answered entry by entry, as in Kafka.
+/// one is handled entry by entry, as in Kafka.
 fn drop_repeats(topics: &mut [FetchTopic]) {
     const SHORT_LIST_MAX: usize = 1000;
     if topics.iter().map(|t| t.partitions.len()).sum::<usize>() > SHORT_LIST_MAX {
@@ -462,10 +462,10 @@ impl Delete {
         if reply.error != ErrorCode::None {
             return OffsetDeleteResponse { error_code: reply.error, ..Default::default() };
         }
-        let mut answers = reply.topics.iter().flat_map(|(_, p)| p.iter().map(|(_, e)| *e));
+        let mut responses = reply.topics.iter().flat_map(|(_, p)| p.iter().map(|(_, e)| *e));
         let topics = self.topics.into_iter().map(|(name, codes)| {
             let partitions =
-                decided(codes, &mut answers, reply.error).map(|(partition_index, error_code)| {
+                decided(codes, &mut responses, reply.error).map(|(partition_index, error_code)| {
                     wire::OffsetDeleteResponsePartition { partition_index, error_code }
                 });
             wire::OffsetDeleteResponseTopic { name, partitions: partitions.collect() }

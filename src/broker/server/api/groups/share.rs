@@ -8,7 +8,7 @@ use crate::{
         group::{
             assignor::simple,
             calls::{Call, Reply},
-            consumer::{heartbeat::Refused, records::Partitions},
+            consumer::{heartbeat::ApiError, records::Partitions},
             share::{
                 calls::{DescribedShareGroup, ShareHeartbeatCall, ShareHeartbeatReply},
                 group::LEAVE_EPOCH,
@@ -91,7 +91,7 @@ pub(crate) fn share_group_describe(
 impl Coordinators {
     /// ShareGroupHeartbeat. Partitions that the member's topics bring along are initialized beside;
     /// members are given them by a later heartbeat.
-    pub async fn share_group_heartbeat(
+    pub(crate) async fn share_group_heartbeat(
         &self,
         request: ShareGroupHeartbeatRequest,
         client: &Client,
@@ -99,18 +99,18 @@ impl Coordinators {
         let reply = match heartbeat_call(request, client) {
             Ok(call) => {
                 let partition = self.partition_of(&call.group);
-                let asked = self.ask(partition, Call::ShareHeartbeat(Box::new(call))).await;
+                let result = self.call(partition, Call::ShareHeartbeat(Box::new(call))).await;
                 let failed = |error| ShareHeartbeatReply::error(error, None);
-                expect_reply!(asked, Reply::ShareHeartbeat, failed)
+                expect_reply!(result, Reply::ShareHeartbeat, failed)
             }
-            Err(Refused { error, message }) => ShareHeartbeatReply::error(error, message),
+            Err(ApiError { error, message }) => ShareHeartbeatReply::error(error, message),
         };
         heartbeat_response(reply)
     }
 
     /// ShareGroupDescribe, for all the groups it names. Authorized operations are the handler's.
     #[must_use]
-    pub fn share_group_describe(
+    pub(crate) fn share_group_describe(
         &self,
         request: &ShareGroupDescribeRequest,
     ) -> ShareGroupDescribeResponse {
@@ -133,8 +133,8 @@ impl Coordinators {
 fn heartbeat_call(
     request: ShareGroupHeartbeatRequest,
     client: &Client,
-) -> Result<ShareHeartbeatCall, Refused> {
-    let invalid = |text: &str| Err(Refused::new(ErrorCode::InvalidRequest, text));
+) -> Result<ShareHeartbeatCall, ApiError> {
+    let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
     let id = &request.member_id;
     let first = request.member_epoch == 0;
     if id.is_empty() || id.encode_utf16().count() > MEMBER_ID_MAX {

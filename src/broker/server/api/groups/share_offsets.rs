@@ -1,6 +1,6 @@
 //! The offsets of share groups (KIP-932): DescribeShareGroupOffsets, AlterShareGroupOffsets,
-//! DeleteShareGroupOffsets. Where share groups stand is asked of the share coordinators, and their lag
-//! of the partitions' leaders.
+//! DeleteShareGroupOffsets. Start offsets come from the share coordinators, and the lag
+//! from the partitions' leaders.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use crate::{
         Coordinators,
         group::{
             calls::{Call, Reply},
-            consumer::heartbeat::Refused,
+            consumer::heartbeat::ApiError,
             share::{
                 calls::{AlterShareOffsetsCall, AlterShareOffsetsReply, DeleteShareOffsetsCall},
                 state_driver::Deleted,
@@ -115,7 +115,7 @@ impl Broker {
 }
 
 /// Partitions of one topic, and its id if it exists.
-type Asked = (String, Option<Uuid>, Vec<PartitionId>);
+type RequestedTopic = (String, Option<Uuid>, Vec<PartitionId>);
 
 /// Where one group stands.
 async fn stand(
@@ -123,7 +123,7 @@ async fn stand(
     group: DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<DescribeShareGroupOffsetsResponseTopic>, ErrorCode> {
     let image = broker.image();
-    let asked: Vec<Asked> = match group.topics {
+    let requested: Vec<RequestedTopic> = match group.topics {
         Some(topics) => {
             let id_of = |name: &str| image.topics().id_of(name);
             topics
@@ -141,14 +141,14 @@ async fn stand(
         }
     };
     let group: Arc<str> = group.group_id.into();
-    let summaries = summaries(broker, &group, &asked).await?;
+    let summaries = summaries(broker, &group, &requested).await?;
     let mut lagging = Vec::new();
-    for ((name, ..), found) in asked.iter().zip(&summaries) {
+    for ((name, ..), found) in requested.iter().zip(&summaries) {
         let known = found.iter().filter(|(_, s)| s.is_some_and(|s| has_lag(&s)));
         lagging.extend(known.map(|(partition, _)| (Arc::<str>::from(name.as_str()), *partition)));
     }
-    let ends = end_offsets::latest(broker, lagging, end_offsets::PATIENCE).await;
-    let topics = asked.into_iter().zip(summaries).map(|((name, id, _), found)| {
+    let ends = end_offsets::latest(broker, lagging, end_offsets::TIMEOUT).await;
+    let topics = requested.into_iter().zip(summaries).map(|((name, id, _), found)| {
         let partitions =
             found.into_iter().map(|(partition, summary)| shown(&name, partition, summary, &ends));
         DescribeShareGroupOffsetsResponseTopic {
@@ -164,11 +164,11 @@ async fn stand(
 async fn summaries(
     broker: &Broker,
     group: &Arc<str>,
-    asked: &[Asked],
+    requested: &[RequestedTopic],
 ) -> Result<Vec<Vec<(PartitionId, Option<ShareSummary>)>>, ErrorCode> {
     let (image, mut keys) = (broker.image(), Vec::new());
-    for (_, topic, partitions) in asked {
-        // A partition that does not exist has no state, so no coordinator is asked for it.
+    for (_, topic, partitions) in requested {
+        // A partition that does not exist has no state, so no coordinator is queried for it.
         let existing = |p| topic.filter(|id| image.topics().partition(*id, p).is_some());
         keys.extend(partitions.iter().map(|partition| (existing(*partition), *partition)));
     }
@@ -178,11 +178,14 @@ async fn summaries(
         Ok((partition, kept(broker.groups.share_persister()?.summary(key, -1).await)?))
     });
     let mut found = join_bounded(each).await.into_iter();
-    asked.iter().map(|(.., partitions)| found.by_ref().take(partitions.len()).collect()).collect()
+    requested
+        .iter()
+        .map(|(.., partitions)| found.by_ref().take(partitions.len()).collect())
+        .collect()
 }
 
-/// What is kept of a share partition. If no share coordinator could be asked, the client is to ask
-/// again; Kafka answers as if nothing were kept.
+/// What is kept of a share partition. If no share coordinator could be queried, the client must try
+/// again; Kafka responds as if nothing were kept.
 fn kept(summary: Result<ShareSummary, ErrorCode>) -> Result<Option<ShareSummary>, ErrorCode> {
     match summary {
         Ok(summary) => Ok(Some(summary)),
@@ -195,7 +198,7 @@ fn kept(summary: Result<ShareSummary, ErrorCode>) -> Result<Option<ShareSummary>
     }
 }
 
-/// Whether the lag can be told (`shouldComputeSharePartitionLag`).
+/// Whether the lag can be computed (`shouldComputeSharePartitionLag`).
 fn has_lag(summary: &ShareSummary) -> bool {
     summary.start_offset != UNKNOWN && i64::from(summary.delivery_complete) != UNKNOWN
 }
@@ -235,7 +238,7 @@ fn shown(
 
 impl Coordinators {
     /// AlterShareGroupOffsets. Waits for the share coordinators.
-    pub async fn alter_share_group_offsets(
+    pub(crate) async fn alter_share_group_offsets(
         &self,
         request: AlterShareGroupOffsetsRequest,
     ) -> AlterShareGroupOffsetsResponse {
@@ -245,13 +248,13 @@ impl Coordinators {
         }
         let alter = Alter::new(request, &self.image());
         let partition = self.partition_of(&alter.call.group);
-        let asked = self.ask(partition, Call::AlterShareOffsets(alter.call.clone())).await;
+        let result = self.call(partition, Call::AlterShareOffsets(alter.call.clone())).await;
         let failed = |error| AlterShareOffsetsReply::error(error, None);
-        alter.response(expect_reply!(asked, Reply::AlterShareOffsets, failed))
+        alter.response(expect_reply!(result, Reply::AlterShareOffsets, failed))
     }
 
     /// DeleteShareGroupOffsets. Waits for the share coordinators.
-    pub async fn delete_share_group_offsets(
+    pub(crate) async fn delete_share_group_offsets(
         &self,
         request: DeleteShareGroupOffsetsRequest,
     ) -> DeleteShareGroupOffsetsResponse {
@@ -266,7 +269,7 @@ impl Coordinators {
                 responses: topics.into_iter().map(|topic| deleted(topic, &image)).collect(),
                 ..Default::default()
             },
-            Err(Refused { error, message }) => DeleteShareGroupOffsetsResponse {
+            Err(ApiError { error, message }) => DeleteShareGroupOffsetsResponse {
                 error_code: error,
                 error_message: message,
                 ..Default::default()
@@ -295,7 +298,7 @@ fn deleted(
 /// A partition, and its place in the call, or why it has none.
 type Place = (PartitionId, Result<usize, ErrorCode>);
 
-/// AlterShareGroupOffsets: what is asked of the group, and what is refused here.
+/// AlterShareGroupOffsets: the request to the group, and what is rejected here.
 #[derive(Debug)]
 struct Alter {
     pub(super) call: AlterShareOffsetsCall,
@@ -323,8 +326,8 @@ impl Alter {
                     offsets.push((id, index, offset));
                     offsets.len() - 1
                 });
-                if let Some(asked) = offsets.get_mut(at) {
-                    asked.2 = offset;
+                if let Some(requested) = offsets.get_mut(at) {
+                    requested.2 = offset;
                 }
                 (index, Ok(at))
             });
@@ -344,9 +347,9 @@ impl Alter {
             };
         }
         let topics = self.topics.into_iter().map(|(topic_name, topic_id, partitions)| {
-            let partitions = partitions.into_iter().map(|(partition_index, asked)| {
+            let partitions = partitions.into_iter().map(|(partition_index, requested)| {
                 let code = |at: usize| reply.codes.get(at).copied();
-                let error_code = match asked {
+                let error_code = match requested {
                     Ok(at) => code(at).unwrap_or(ErrorCode::UnknownServerError),
                     Err(error) => error,
                 };

@@ -11,7 +11,7 @@ use crate::{
         Client, Coordinators,
         group::{
             calls::{Call, Reply},
-            consumer::heartbeat::Refused,
+            consumer::heartbeat::ApiError,
             streams::{
                 assignor,
                 calls::{
@@ -19,7 +19,7 @@ use crate::{
                     StreamsHeartbeatCall, StreamsHeartbeatReply, TaskOffsets, TopicPartitions,
                 },
                 group::LEAVE_STATIC_EPOCH,
-                member::told,
+                member::usable_tasks,
                 records::{Endpoint, Pairs, TaskSets, Tasks},
                 topology::{Copartition, InternalTopic, Subtopology, Topology},
             },
@@ -48,9 +48,9 @@ use crate::{
     },
 };
 
-/// Reasons that a member is told why topics could not be made, at most.
+/// The most reasons reported to a member for failed topic creation.
 const REASONS: usize = 3;
-/// The first version of heartbeats by which clients can be asked to describe their topology.
+/// The first version of heartbeats that can request a client's topology description.
 const DESCRIBES_FROM: i16 = 1;
 /// The first version of heartbeats whose clients know the status MISSING_CLIENT_TAGS.
 const MISSING_TAGS_FROM: i16 = 1;
@@ -90,8 +90,8 @@ pub(crate) fn streams_group_heartbeat(
     let broker = Arc::clone(broker);
     Outcome::Later(Box::pin(async move {
         let (client, can_describe) = (client(&caller), caller.version >= DESCRIBES_FROM);
-        let asked = broker.groups.streams_group_heartbeat(request, &client, can_describe);
-        let mut reply = asked.await;
+        let result = broker.groups.streams_group_heartbeat(request, &client, can_describe);
+        let mut reply = result.await;
         if caller.version < MISSING_TAGS_FROM {
             reply.status.retain(|(status, _)| *status != Status::MissingClientTags);
         }
@@ -186,8 +186,8 @@ pub(crate) fn streams_group_describe(
 }
 
 impl Coordinators {
-    /// StreamsGroupHeartbeat. Topics that the answer names as missing are the handler's to make.
-    /// `can_describe`: the client knows what is meant when it is asked for its topology's nodes.
+    /// StreamsGroupHeartbeat. Topics that the reply names as missing are the handler's to create.
+    /// `can_describe`: the client understands a request for its topology's nodes.
     pub async fn streams_group_heartbeat(
         &self,
         request: StreamsGroupHeartbeatRequest,
@@ -198,17 +198,17 @@ impl Coordinators {
             Ok(call) => {
                 let call = StreamsHeartbeatCall { can_describe, ..call };
                 let partition = self.partition_of(&call.group);
-                let asked = self.ask(partition, Call::StreamsHeartbeat(Box::new(call))).await;
+                let result = self.call(partition, Call::StreamsHeartbeat(Box::new(call))).await;
                 let failed = |error| Box::new(StreamsHeartbeatReply::error(error, None));
-                *expect_reply!(asked, Reply::StreamsHeartbeat, failed)
+                *expect_reply!(result, Reply::StreamsHeartbeat, failed)
             }
-            Err(Refused { error, message }) => StreamsHeartbeatReply::error(error, message),
+            Err(ApiError { error, message }) => StreamsHeartbeatReply::error(error, message),
         }
     }
 
     /// StreamsGroupDescribe, for all the groups it names. Authorized operations are the handler's.
     #[must_use]
-    pub fn streams_group_describe(
+    pub(crate) fn streams_group_describe(
         &self,
         request: &StreamsGroupDescribeRequest,
     ) -> StreamsGroupDescribeResponse {
@@ -236,17 +236,17 @@ impl Coordinators {
 fn heartbeat_call(
     request: StreamsGroupHeartbeatRequest,
     client: &Client,
-) -> Result<StreamsHeartbeatCall, Refused> {
+) -> Result<StreamsHeartbeatCall, ApiError> {
     let topology = request.topology.as_ref();
     if let Some(name) = topology.and_then(|t| topics_of(t).find(|name| !may_be_named(name))) {
         let text = format!("The topology uses the prohibited topic {name:?}.");
-        return Err(Refused::new(ErrorCode::StreamsInvalidTopology, text));
+        return Err(ApiError::new(ErrorCode::StreamsInvalidTopology, text));
     }
-    let invalid = |text: &str| Err(Refused::new(ErrorCode::InvalidRequest, text));
+    let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidRequest, text));
     let is_blank = |text: &Option<String>| text.as_ref().is_some_and(|t| t.trim().is_empty());
     let joins = request.member_epoch == 0;
     let lists = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
-    let told = lists.iter().filter(|list| list.is_some()).count();
+    let present = lists.iter().filter(|list| list.is_some()).count();
     let owns = lists.iter().any(|list| list.as_ref().is_some_and(|tasks| !tasks.is_empty()));
     let regexes = |t: &wire::StreamsTopology| {
         t.subtopologies.iter().any(|sub| !sub.source_topic_regex.is_empty())
@@ -271,12 +271,12 @@ fn heartbeat_call(
         return invalid("A joining member can't own tasks.");
     } else if !joins && topology.is_some() {
         return invalid("Topology can only be provided when (re-)joining.");
-    } else if told != 0 && told != lists.len() {
+    } else if present != 0 && present != lists.len() {
         return invalid("ActiveTasks, StandbyTasks and WarmupTasks can only be set together.");
     } else if topology.is_some_and(regexes) {
         return invalid("SourceTopicRegex is not supported.");
     }
-    let owned = (told != 0).then(|| TaskSets {
+    let owned = (present != 0).then(|| TaskSets {
         active: tasks(request.active_tasks),
         standby: tasks(request.standby_tasks),
         warmup: tasks(request.warmup_tasks),
@@ -310,13 +310,13 @@ fn tasks(tasks: Option<Vec<wire::StreamsTaskIds>>) -> Tasks {
     out
 }
 
-fn offsets(offsets: Vec<wire::StreamsTaskOffset>) -> Result<TaskOffsets, Refused> {
+fn offsets(offsets: Vec<wire::StreamsTaskOffset>) -> Result<TaskOffsets, ApiError> {
     let mut out = TaskOffsets::new();
     for at in offsets {
         let (id, partition) = (at.subtopology_id, at.partition);
         if out.insert((id.clone().into(), partition), at.offset).is_some() {
             let text = format!("Duplicate offset for task {id}_{partition}.");
-            return Err(Refused::new(ErrorCode::InvalidRequest, text));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
     }
     Ok(out)
@@ -328,7 +328,7 @@ fn pairs(pairs: Vec<wire::StreamsKeyValue>) -> Pairs {
 
 /// # Errors
 /// `StreamsInvalidTopology`: a changelog with a number of partitions of its own, or two parts of one id.
-fn topology_of(topology: wire::StreamsTopology) -> Result<Topology, Refused> {
+fn topology_of(topology: wire::StreamsTopology) -> Result<Topology, ApiError> {
     let names = |names: Vec<String>| names.into_iter().map(Arc::from).collect();
     let topics = |topics: Vec<wire::StreamsTopicInfo>| {
         let topic = |t: wire::StreamsTopicInfo| InternalTopic {
@@ -339,7 +339,7 @@ fn topology_of(topology: wire::StreamsTopology) -> Result<Topology, Refused> {
         };
         topics.into_iter().map(topic).collect::<Vec<_>>()
     };
-    let invalid = |text| Refused::new(ErrorCode::StreamsInvalidTopology, text);
+    let invalid = |text| ApiError::new(ErrorCode::StreamsInvalidTopology, text);
     let mut ids = std::collections::BTreeSet::new();
     let mut subtopologies = Vec::new();
     for sub in topology.subtopologies {
@@ -389,7 +389,7 @@ fn heartbeat_response(reply: StreamsHeartbeatReply) -> StreamsGroupHeartbeatResp
         heartbeat_interval_ms: reply.heartbeat_interval_ms,
         task_offset_interval_ms: reply.task_offset_interval_ms,
         acceptable_recovery_lag: reply.acceptable_recovery_lag,
-        // Null would keep alive what clients were told before.
+        // Null would keep alive what was sent to clients before.
         status: Some(status.collect()),
         active_tasks,
         standby_tasks,
@@ -515,7 +515,7 @@ fn described_member(m: DescribedStreamsMember) -> wire::StreamsGroupMember {
         client_tags: key_values(&m.tags),
         task_offsets: offsets(&m.offsets),
         task_end_offsets: offsets(&m.end_offsets),
-        assignment: assignment(&told(&m.assigned)),
+        assignment: assignment(&usable_tasks(&m.assigned)),
         target_assignment: assignment(&m.target),
         is_classic: false,
     }

@@ -1,4 +1,4 @@
-//! StreamsGroupTopologyDescriptionUpdate (KIP-1331): an application that was asked for it says what nodes its
+//! StreamsGroupTopologyDescriptionUpdate (KIP-1331): on request, an app reports what nodes its
 //! topology has (`GroupCoordinatorService.streamsGroupTopologyDescriptionUpdate`).
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// What a description may take of the coordinator's memory, in bytes: it has room for several thousand nodes.
+/// The coordinator memory a description may take, in bytes: enough for several thousand nodes.
 const BYTES_MAX: usize = 1 << 20;
 
 // Whether StreamsGroupDescribe gives a description (`StreamsGroupTopologyDescriptionStatus`).
@@ -56,8 +56,8 @@ impl Coordinators {
             epoch: request.topology_epoch,
             description: Arc::new(request.topology_description),
         };
-        let asked = self.ask(partition, Call::DescribeTopology(call)).await;
-        expect_reply!(asked, Reply::DescribeTopology, |error| (error, None))
+        let result = self.call(partition, Call::DescribeTopology(call)).await;
+        expect_reply!(result, Reply::DescribeTopology, |error| (error, None))
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
         runtime::calls::{append_error, expect_reply},
     },
     metadata::acls,
-    replica::{partition::Refusal, table::Slot, txn::VerificationGuard},
+    replica::{partition::ApiError, table::Slot, txn::VerificationGuard},
     server::{
         context::{Broker, Caller},
         dispatch::Outcome,
@@ -72,18 +72,18 @@ async fn commit(
     }
     let partition = broker.groups.partition_of(&commit.group);
     let guard = admission(broker, writer, partition).await.map_err(|error| match error {
-        // One that every client tries again without looking for the coordinator anew.
+        // One that every client retries without rediscovering the coordinator.
         ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,
         e => append_error(e),
     })?;
     let (producer_id, producer_epoch) = writer.producer;
     let call = TxnCommitCall { producer_id, producer_epoch, guard, commit };
-    let asked = broker.groups.ask(partition, Call::TxnCommit(call)).await;
-    Ok(expect_reply!(asked, Reply::Commit, CommitReply::error))
+    let result = broker.groups.call(partition, Call::TxnCommit(call)).await;
+    Ok(expect_reply!(result, Reply::Commit, CommitReply::error))
 }
 
 /// What the transaction's coordinator says to the partition of `__consumer_offsets` that keeps the
-/// group: `None` if the transaction is open there already, and nobody has to be asked.
+/// group: `None` if the transaction is open there already, and no request is needed.
 async fn admission(
     broker: &Broker,
     writer: &Writer,
@@ -92,12 +92,12 @@ async fn admission(
     let slot: Option<Arc<Slot>> = broker.replicas.by_name(OFFSETS_TOPIC, partition);
     let wanted = [(slot.ok_or(ErrorCode::NotLeaderOrFollower)?, -1)];
     let mut found = writer.begin(broker, &wanted);
-    broker.verifier.ask(broker, writer, &wanted, &mut found).await;
-    let found = found.pop().unwrap_or_else(|| Err(Refusal::from(ErrorCode::NetworkException)));
-    found.map_err(|refusal| refusal.code)
+    broker.verifier.verify(broker, writer, &wanted, &mut found).await;
+    let found = found.pop().unwrap_or_else(|| Err(ApiError::from(ErrorCode::NetworkException)));
+    found.map_err(|error| error.code)
 }
 
-/// Topics in the order of the request, with the answers that are clear already.
+/// Topics in the order of the request, with the results already known.
 type Topics = Vec<(String, Uuid, Codes)>;
 
 /// What the group is to commit; without topics if nothing is left.
@@ -142,7 +142,7 @@ fn commit_call(
 }
 
 fn response(topics: Topics, reply: &CommitReply, version: i16) -> TxnOffsetCommitResponse {
-    let mut answers = reply.topics.iter().flat_map(|(_, _, p)| p.iter().map(|(_, e)| *e));
+    let mut responses = reply.topics.iter().flat_map(|(_, _, p)| p.iter().map(|(_, e)| *e));
     let topics = topics.into_iter().map(|(name, topic_id, codes)| {
         let partition = |(partition_index, code)| TxnOffsetCommitResponsePartition {
             partition_index,
@@ -153,7 +153,7 @@ fn response(topics: Topics, reply: &CommitReply, version: i16) -> TxnOffsetCommi
                 code => code,
             },
         };
-        let partitions = decided(codes, &mut answers, reply.error).map(partition).collect();
+        let partitions = decided(codes, &mut responses, reply.error).map(partition).collect();
         TxnOffsetCommitResponseTopic { name, topic_id, partitions }
     });
     TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }

@@ -112,7 +112,7 @@ pub(crate) async fn alter_client_quotas(
     _: &Caller,
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    let asked: Vec<_> = request.entries.iter().map(|entry| entry.entity.clone()).collect();
+    let requested: Vec<_> = request.entries.iter().map(|entry| entry.entity.clone()).collect();
     let entries = request.entries.into_iter().map(|entry| pb::QuotaAlteration {
         entity: entry
             .entity
@@ -127,10 +127,11 @@ pub(crate) async fn alter_client_quotas(
     });
     let command =
         pb::AlterClientQuotas { entries: entries.collect(), validate_only: request.validate_only };
-    let results = each(node, Command::AlterClientQuotas(command), asked.len()).await;
-    let entries = asked.into_iter().zip(results).map(|(entity, (error_code, error_message))| {
-        QuotaAlterationResult { error_code, error_message, entity }
-    });
+    let results = each(node, Command::AlterClientQuotas(command), requested.len()).await;
+    let entries =
+        requested.into_iter().zip(results).map(|(entity, (error_code, error_message))| {
+            QuotaAlterationResult { error_code, error_message, entity }
+        });
     AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() }
 }
 

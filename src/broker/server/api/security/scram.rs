@@ -1,5 +1,5 @@
 //! DescribeUserScramCredentials, AlterUserScramCredentials (KIP-554). Salted passwords stay here: the
-//! controller is told what is kept of them.
+//! controller receives what is kept of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +80,7 @@ pub(crate) async fn alter_user_scram_credentials(
         upsertions: request.upsertions.into_iter().map(upsertion).collect(),
     });
     let results = each(node, command, users.len()).await;
-    // A user that was named twice is answered once.
+    // A user that was named twice gets one result.
     let by_user: BTreeMap<_, _> = users.into_iter().zip(results).collect();
     let results = by_user.into_iter().map(|(user, (error_code, error_message))| {
         AlterUserScramCredentialsResult { user, error_code, error_message }

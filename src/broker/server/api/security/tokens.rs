@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// The secret of tokens, for a caller that may ask for them.
+/// The secret of tokens, for a caller that may request them.
 ///
 /// # Errors
 /// `DelegationTokenRequestNotAllowed`, `DelegationTokenAuthDisabled`, `UnsupportedVersion`.
@@ -54,13 +54,13 @@ pub(crate) async fn create_delegation_token(
     caller: &Caller,
     request: CreateDelegationTokenRequest,
 ) -> CreateDelegationTokenResponse {
-    let asked = request.owner_principal_type.zip(request.owner_principal_name);
-    let owner = asked.filter(|(_, name)| !name.is_empty());
+    let requested = request.owner_principal_type.zip(request.owner_principal_name);
+    let owner = requested.filter(|(_, name)| !name.is_empty());
     let owner = owner.map_or_else(
         || caller.principal.clone(),
         |(kind, name)| Principal { kind: kind.into(), name: name.into() },
     );
-    let answer = CreateDelegationTokenResponse {
+    let response = CreateDelegationTokenResponse {
         principal_type: owner.kind.to_string(),
         principal_name: owner.name.to_string(),
         token_requester_principal_type: caller.principal.kind.to_string(),
@@ -81,9 +81,9 @@ pub(crate) async fn create_delegation_token(
             max_timestamp_ms: token.max,
             hmac: tokens::hmac(&key, &token.token_id).into(),
             token_id: token.token_id,
-            ..answer
+            ..response
         },
-        Err(error_code) => CreateDelegationTokenResponse { error_code, ..answer },
+        Err(error_code) => CreateDelegationTokenResponse { error_code, ..response },
     }
 }
 
@@ -148,10 +148,11 @@ pub(crate) async fn renew_delegation_token(
     caller: &Caller,
     request: RenewDelegationTokenRequest,
 ) -> RenewDelegationTokenResponse {
-    let (longest, asked) = (node.settings().security.token_expiry_time_ms, request.renew_period_ms);
-    let lifetime = if asked > 0 { longest.min(asked) } else { longest };
+    let (longest, requested) =
+        (node.settings().security.token_expiry_time_ms, request.renew_period_ms);
+    let lifetime = if requested > 0 { longest.min(requested) } else { longest };
     let (error_code, expiry_timestamp_ms) =
-        told(change(node, caller, &request.hmac, lifetime).await);
+        code_and_expiry(change(node, caller, &request.hmac, lifetime).await);
     RenewDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms: 0 }
 }
 
@@ -162,11 +163,11 @@ pub(crate) async fn expire_delegation_token(
     request: ExpireDelegationTokenRequest,
 ) -> ExpireDelegationTokenResponse {
     let done = change(node, caller, &request.hmac, request.expiry_time_period_ms).await;
-    let (error_code, expiry_timestamp_ms) = told(done);
+    let (error_code, expiry_timestamp_ms) = code_and_expiry(done);
     ExpireDelegationTokenResponse { error_code, expiry_timestamp_ms, throttle_time_ms: 0 }
 }
 
-fn told(done: Result<i64, ErrorCode>) -> (ErrorCode, i64) {
+fn code_and_expiry(done: Result<i64, ErrorCode>) -> (ErrorCode, i64) {
     done.map_or_else(|code| (code, -1), |at| (ErrorCode::None, at))
 }
 

@@ -213,8 +213,8 @@ mod tests {
             ("kafka/other", "ca.crt", "Secret kafka/other does not exist"),
             ("kafka/ca", "[a", "is not a valid pattern"),
         ] {
-            let told = provider(None).look_up(path, pattern).unwrap_err();
-            assert!(told.contains(error) && !told.contains("NEW"), "{told}");
+            let message = provider(None).look_up(path, pattern).unwrap_err();
+            assert!(message.contains(error) && !message.contains("NEW"), "{message}");
         }
     }
 
@@ -235,8 +235,8 @@ mod tests {
     #[test]
     fn a_path_leads_to_no_other_resource() {
         for path in ["", ".", "kafka/..", "../ca", "a/b/c", "/ca", "kafka/", "ca?x", "Ca", "a%2f"] {
-            let told = provider(None).look_up(path, "ca.crt").unwrap_err();
-            assert!(told.contains("is not the name of a Secret"), "{told}");
+            let error = provider(None).look_up(path, "ca.crt").unwrap_err();
+            assert!(error.contains("is not the name of a Secret"), "{error}");
         }
         assert_eq!(READS.get(), 0);
     }

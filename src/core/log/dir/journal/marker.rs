@@ -1,4 +1,4 @@
-//! Tells a directory that has lost its journal from one that had none.
+//! Distinguishes a directory that has lost its journal from one that had none.
 //!
 //! The journal's files are hidden, so `cp -a dir/*` and `mv dir/*` leave them behind, together with
 //! the manifest that would show the loss. The marker is visible, and so travels with the segments.

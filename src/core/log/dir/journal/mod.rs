@@ -19,7 +19,7 @@
 //!   log then syncs its own files (`log/journaled`).
 //! - A clean shutdown removes the files, so Apache Kafka and older versions find everything.
 //! - While the files may have entries, a visible file says so (`marker`).
-//! - Locks are taken in the order partition, `upkeep`, `writer`, `state`.
+//! - Locks are taken in the order partition, `maintenance`, `writer`, `state`.
 //!
 //! The journal takes batches of up to 128 KiB. It is created once a partition has had a few synced
 //! appends, and takes at most 1 % of the file system. A truncated journal, or a corrupt last
@@ -75,7 +75,7 @@ struct Writer {
 #[derive(Default)]
 pub(super) struct Journal {
     /// Held while the files are created, checkpointed or removed.
-    upkeep: Mutex<()>,
+    maintenance: Mutex<()>,
     writer: Mutex<Writer>,
     state: Mutex<State>,
 }
@@ -152,12 +152,12 @@ impl LogDir {
     }
 
     /// Whether [`LogDir::maintain_journal`] has work.
-    pub(super) fn journal_needs_upkeep(&self) -> bool {
+    pub(super) fn journal_needs_maintenance(&self) -> bool {
         let state = self.journal.state.lock();
         (state.status == Status::Wanted || state.is_nearly_full()) && self.offline.get().is_none()
     }
 
-    /// Creates the files, or makes room in them. Commits go on meanwhile.
+    /// Creates the files, or frees space in them. Commits go on meanwhile.
     pub(super) fn maintain_journal(&self, file_bytes: u64) -> Result<(), LogError> {
         self.create_journal(file_bytes)?;
         self.checkpoint_if(State::is_nearly_full)
@@ -170,7 +170,7 @@ impl LogDir {
     /// `Io`, `Offline`.
     pub fn checkpoint_journal(&self) -> Result<(), LogError> {
         self.checkpoint_if(State::has_entries)?;
-        let _turn = blocking::lock(&self.journal.upkeep);
+        let _guard = blocking::lock(&self.journal.maintenance);
         let mut state = self.journal.state.lock();
         if state.status == Status::Closed {
             state.status = Status::Unused;
@@ -178,10 +178,10 @@ impl LogDir {
         Ok(())
     }
 
-    /// Makes sure that no entry, and no held append, refers to the file at `path` or to one in that
-    /// directory.
+    /// Makes sure that no entry, and no buffered append, refers to the file at `path` or to one in
+    /// that directory.
     pub(in crate::log) fn uncover(&self, path: &Path) -> Result<(), LogError> {
-        self.uncover_held(path)?;
+        self.uncover_buffered(path)?;
         self.checkpoint_if(|state| state.covers(path) && !mutant(Mutant::JournalOutlivesSegment))
     }
 
@@ -190,7 +190,7 @@ impl LogDir {
         if !is_due() {
             return Ok(());
         }
-        let _turn = blocking::lock(&self.journal.upkeep);
+        let _guard = blocking::lock(&self.journal.maintenance);
         if !is_due() {
             return Ok(());
         }
@@ -222,16 +222,16 @@ impl LogDir {
     fn sync_segments(&self, segments: &[Unsynced]) -> Result<(), LogError> {
         let is_whole = segments.len() >= MANY_LOGS && self.prefers_volume_sync(segments.len());
         if !(is_whole && self.sync_volume()) {
-            return self.sync_files_in_turn(segments);
+            return self.sync_files_one_by_one(segments);
         }
         // Operators link partitions to other disks.
         let own = self.fs.device(&self.path);
         let linked = segments.iter().filter(|segment| self.fs.device(&segment.path) != own);
-        self.sync_files_in_turn(&linked.cloned().collect::<Vec<_>>())
+        self.sync_files_one_by_one(&linked.cloned().collect::<Vec<_>>())
     }
 
     fn create_journal(&self, file_bytes: u64) -> Result<(), LogError> {
-        let _turn = blocking::lock(&self.journal.upkeep);
+        let _guard = blocking::lock(&self.journal.maintenance);
         let mut state = self.journal.state.lock();
         if state.status != Status::Wanted {
             return Ok(());
@@ -291,7 +291,7 @@ impl LogDir {
 
     /// Syncs the segments that depend on the journal, and removes it.
     pub(super) fn close_journal(&self) -> Result<(), LogError> {
-        let _turn = blocking::lock(&self.journal.upkeep);
+        let _guard = blocking::lock(&self.journal.maintenance);
         self.drain_journal()
     }
 

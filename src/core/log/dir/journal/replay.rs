@@ -24,7 +24,7 @@ use crate::{
     },
     log::{
         FileCache, LogDir, LogError,
-        dir::{Opener, barrier, held::RING_FILE},
+        dir::{Opener, barrier, buffered::RING_FILE},
         error::{is_full, is_missing},
         log::flush::Unsynced,
         names,
@@ -40,7 +40,7 @@ use crate::{
 pub(in crate::log::dir) enum Origin {
     /// They were durable, and so is the name of their segment.
     Journal,
-    /// Held appends (`dir/held`), which a power cut may lose.
+    /// Buffered appends (`dir/buffered`), which a power cut may lose.
     Ring,
 }
 
@@ -69,8 +69,8 @@ pub(in crate::log::dir) struct Replayed<'a> {
 }
 
 impl LogDir {
-    /// Replays the journal and the held appends at `path`. For tools that use the segments of a stopped
-    /// node without opening its directories.
+    /// Replays the journal and the buffered appends at `path`. For tools that use the segments of a
+    /// stopped node without opening its directories.
     ///
     /// # Errors
     /// As [`LogDir::open`].
@@ -173,7 +173,7 @@ impl LogDir {
                 continue;
             }
             let next = bases.into_iter().filter(|other| *other > base).min();
-            let path = self.folder(&tp).join(names::file(base, names::LOG));
+            let path = self.partition_dir(&tp).join(names::file(base, names::LOG));
             let fault = |e| self.fault(&format!("replaying {} into", origin.name()), &path, e);
             let file = self.fs.open(&path, OpenMode::ReadWrite).map_err(fault)?;
             for entry in entries.iter().filter(|e| next.is_none_or(|n| e.header.base_offset < n)) {

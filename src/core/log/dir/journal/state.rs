@@ -15,7 +15,7 @@ const PENDING_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Status {
-    /// There are no files, and no log has asked for them.
+    /// There are no files, and no log has requested them.
     #[default]
     Unused,
     /// The files are to be created.

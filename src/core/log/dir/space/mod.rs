@@ -1,7 +1,7 @@
 //! The one owner of what a log directory holds besides live replicas.
 //!
 //! Five things take space that no log's size shows. When each had a rule of its own, a disk filled
-//! up while most of it could have been freed, and deleted topics were purged to make room for
+//! up while most of it could have been freed, and deleted topics were purged to free space for
 //! preallocation. They are counted in one [`Account`], and given up in one order, cheapest loss
 //! first. The levels are in `base/space`.
 //!
@@ -109,7 +109,7 @@ impl LogDir {
     /// What it holds besides live replicas. Does no I/O.
     #[must_use]
     pub fn account(&self) -> Account {
-        let deleted_topics = self.shelved().iter().map(|(_, bytes)| bytes).sum();
+        let deleted_topics = self.trashed().iter().map(|(_, bytes)| bytes).sum();
         let quarantine = self.ledger.quarantine.lock().bytes();
         let strays = self.ledger.strays.lock();
         Account {
@@ -143,7 +143,7 @@ impl LogDir {
     /// Brings the account up to date with the disk, where an operator may have removed things.
     pub fn refresh_account(&self) {
         self.refresh_quarantine();
-        self.refresh_shelf();
+        self.refresh_trash();
         let strays: Vec<_> = self.ledger.strays.lock().keys().cloned().collect();
         for name in strays.iter().filter(|name| self.is_gone(&self.path.join(name))) {
             self.forget_stray(name);
@@ -186,8 +186,8 @@ impl LogDir {
         matches!(self.fs.stat(path), Ok(None))
     }
 
-    /// The bytes of the files in `folder`; 0 if it cannot be listed.
-    pub(super) fn bytes_in(&self, folder: &std::path::Path) -> u64 {
-        self.fs.read_dir(folder).unwrap_or_default().iter().map(|file| file.len).sum()
+    /// The bytes of the files in `partition_dir`; 0 if it cannot be listed.
+    pub(super) fn bytes_in(&self, partition_dir: &std::path::Path) -> u64 {
+        self.fs.read_dir(partition_dir).unwrap_or_default().iter().map(|file| file.len).sum()
     }
 }

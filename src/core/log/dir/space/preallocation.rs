@@ -16,7 +16,7 @@ use crate::{
         ports::Space,
         space::{PREALLOCATE_PERCENT, shortfall},
     },
-    log::{Log, LogDir, LogError, log::Home},
+    log::{Log, LogDir, LogError, log::SegmentPaths},
 };
 
 /// The part of a file system that may be preallocated.
@@ -90,8 +90,8 @@ impl Log {
     /// `Io`, `Offline`.
     pub fn release_preallocated(&mut self) -> Result<(), LogError> {
         self.dir.check()?;
-        let home = Home::of(&self.dir, &self.tp);
-        self.segments.last_mut().map_or(Ok(()), |active| active.trim(home))
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        self.segments.last_mut().map_or(Ok(()), |active| active.trim(paths))
     }
 }
 

@@ -49,10 +49,10 @@ impl LogDir {
 
     /// Counts the quarantine files of `tp`.
     pub(in crate::log) fn count_quarantined(&self, tp: &TopicPartition) {
-        let folder = self.folder(tp);
-        for entry in self.fs.read_dir(&folder).unwrap_or_default() {
+        let partition_dir = self.partition_dir(tp);
+        for entry in self.fs.read_dir(&partition_dir).unwrap_or_default() {
             let Some(since_ms) = names::quarantined_since(&entry.name) else { continue };
-            let (tp, path) = (tp.clone(), folder.join(entry.name));
+            let (tp, path) = (tp.clone(), partition_dir.join(entry.name));
             let file = Quarantined { tp, path: path.clone(), since_ms, bytes: entry.len };
             self.ledger.quarantine.lock().files.insert(path, file);
         }
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!((kept(false, 1000, 1501), dir.account().removing), (0, bytes));
         remove_all(dir, at(1501));
         assert_eq!(dir.account(), Default::default());
-        let files = dir.fs().read_dir(&log.folder()).unwrap();
+        let files = dir.fs().read_dir(&log.partition_dir()).unwrap();
         assert!(!files.iter().any(|file| file.name.starts_with("quarantine")), "{files:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! The file system of a log directory: reports every operation that can block to the monitor,
 //! connects its files to the tail cache, has the journal release a path before it changes, and
-//! writes out held appends before their path is read.
+//! writes out buffered appends before their path is read.
 //!
 //! Known limit: on a hung device, `stat`, `statvfs` and `sendfile` can block their caller.
 
@@ -40,7 +40,7 @@ impl MonitoredFs {
     }
 
     fn write_out(&self, path: &Path) -> io::Result<()> {
-        self.dir.upgrade().map_or(Ok(()), |dir| dir.holds.write_out(path))
+        self.dir.upgrade().map_or(Ok(()), |dir| dir.buffers.write_out(path))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
         blocking::{self, CHECK_INTERVAL, Mutex, Replaceable},
         ports::Fs,
     },
-    log::dir::{LogDir, room::PROBE_FILE},
+    log::dir::{LogDir, disk_full::PROBE_FILE},
 };
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -237,7 +237,7 @@ impl LogDir {
         _ = monitor.track(Kind::Probe, || monitor.fs.remove_file(&path));
         std::iter::from_fn(|| monitor.jobs.lock().deferred.pop_front()).for_each(|job| job());
         if self.offline_reason().is_none() {
-            self.room.probe(&*self.fs, &self.path);
+            self.disk_full.probe(&*self.fs, &self.path);
         }
     }
 }
