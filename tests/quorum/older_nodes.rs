@@ -13,7 +13,7 @@ use vltava_app::{
     },
     pb::{
         controller::{self as pb, controller_client, controller_server},
-        quorum::{VoteRequest, raft_client::RaftClient},
+        quorum::{LogId, VoteRequest, raft_client::RaftClient},
     },
     quorum::{LogPolicy, MetadataSource as _, serve},
 };
@@ -113,6 +113,13 @@ async fn an_older_controller_gets_no_vote_until_it_is_upgraded() {
 
     // After an upgrade with all nodes stopped, the registration is stale.
     assert_eq!(pre_vote(Some("0.7.0")).await.code(), tonic::Code::InvalidArgument);
+
+    // So is that of a candidate with entries that this member, which has followed nobody, lacks.
+    let last_log_id = Some(LogId { term: 1, index: 1 << 40 });
+    let mut ahead = Request::new(VoteRequest { last_log_id, ..Default::default() });
+    ahead.metadata_mut().insert("vltava-node-id", 2_i32.into());
+    let admitted = RaftClient::new(channel.clone()).pre_vote(ahead).await.unwrap_err();
+    assert_eq!(admitted.code(), tonic::Code::InvalidArgument);
 
     client(&member).submit(register_controller("0.6.0"), LONG).await.unwrap();
     assert_eq!(pre_vote(None).await.code(), tonic::Code::InvalidArgument);

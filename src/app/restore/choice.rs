@@ -171,7 +171,8 @@ async fn number_at(tier: &Tier, numbers: &[u64], ms: i64) -> Result<(u64, Option
     Err(format!("--point {}: the oldest point is as of {}", rfc3339(ms), rfc3339(oldest_ms)))
 }
 
-/// `None` if the bucket has only the backup of 0.4.0, or its first points are not complete yet.
+/// `None` if the bucket has only a backup without points, or one that is newer than its points,
+/// none of which is complete.
 pub(super) async fn choose(
     tier: &Tier,
     choice: Option<PointChoice>,
@@ -214,6 +215,13 @@ async fn choose_newest(
     };
 
     match tier.newest_backup().await.ok().and_then(|(backup, _)| backup) {
+        // That backup ended when points began, so each may have what the other lacks.
+        Some(backup) if !was_complete && backup.taken_ms < taken_ms => problems.push(format!(
+            "no point is complete, and the backup without points is older: its metadata is as of \
+             {}, and point {number} as of {}. {accept}, or --no-points for the older backup",
+            rfc3339(backup.taken_ms),
+            rfc3339(taken_ms)
+        )),
         Some(_) if !was_complete => return Ok(None),
         Some(backup) if backup.taken_ms > taken_ms => problems.push(format!(
             "the cluster ran on after point {number}, until at least {}, without restore \

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::ErrorCode;
 use crate::metadata::features::{
     self, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_MAX, METADATA_VERSION_MIN,
-    METADATA_VERSIONS, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT,
+    METADATA_VERSIONS, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT, RECORDS_VERSION_POINTS,
 };
 use crate::metadata::{ConfigResource, Record, ResourceType, VersionRange};
 use crate::pb::controller as pb;
@@ -245,7 +245,11 @@ impl CommandContext<'_> {
             return Some(why);
         }
         let brokers = self.image().brokers();
-        for b in brokers.iter() {
+        // A fenced broker can return only with 0.6.0 or later, which has these levels.
+        let is_released = name == RECORDS_VERSION && level <= RECORDS_VERSION_POINTS;
+        for b in
+            brokers.iter().filter(|b| !(is_released && b.fenced && b.features.contains_key(name)))
+        {
             let range = b.features.get(name).copied().unwrap_or(none);
             if let Some(why) = reason_not_supported(&format!("Broker {}", b.id), range, level) {
                 return Some(why);

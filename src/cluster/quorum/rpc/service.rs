@@ -72,8 +72,17 @@ impl RaftService {
         self.peer_check.admit_controller(meta, voters.membership())
     }
 
-    fn admit_candidate(&self, meta: &MetadataMap) -> Result<(), Status> {
+    fn admit_candidate(&self, request: &Request<pb::VoteRequest>) -> Result<(), Status> {
+        let meta = request.metadata();
         let candidate = self.admit(meta)?.node_id;
+
+        // While this member was down, the candidate may have been upgraded. Only a leader can
+        // update the image, so a denial could leave the quorum without one for ever.
+        let last = request.get_ref().last_log_id.as_ref();
+        let has_longer_log = last.is_some_and(|last| last.index >= self.log.bounds().1);
+        if has_longer_log && self.contact.last().is_none() {
+            return Ok(());
+        }
         self.peer_check.check_candidate(candidate, meta, &self.publisher.image())
     }
 
@@ -156,7 +165,7 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteReply>, Status> {
-        self.admit_candidate(request.metadata())?;
+        self.admit_candidate(&request)?;
         let request = vote_request(request.into_inner(), self.own_vote())?;
         if !self.voter_status.votes_for(request.last_log_id) {
             return Ok(self.rejection());
@@ -169,7 +178,7 @@ impl raft_server::Raft for RaftService {
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteReply>, Status> {
-        self.admit_candidate(request.metadata())?;
+        self.admit_candidate(&request)?;
         let request = vote_request(request.into_inner(), self.own_vote())?;
         let has = request.last_log_id;
         if !self.voter_status.votes_for(has) || self.log.election_backoff.is_active() {
