@@ -1,5 +1,7 @@
 //! A member of a share group (KIP-932, `KafkaShareConsumer`): acquires records of all partitions that it
 //! is assigned, and acknowledges each. Uses `cluster`, `connection`, `fetched`, `settings`.
+//!
+//! Early heartbeats slow down without `base::Backoff`, because each response sets their maximum.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

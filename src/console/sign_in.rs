@@ -44,7 +44,6 @@ pub fn next_view(next: &str) -> &str {
     if is_view { next } else { "/" }
 }
 
-
 /// The form, which continues with the view `next`. `single_sign_on` is the URL that begins a
 /// sign-in with OpenID Connect.
 #[must_use]

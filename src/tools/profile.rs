@@ -112,12 +112,18 @@ fn unresolved(file: &Path) -> Result<BTreeMap<String, String>, String> {
 
 /// Whether a client's file says itself which cluster it is for.
 pub(crate) fn names_a_cluster(file: &Path) -> bool {
-    // A pipe can be read only once.
-    file.is_file() && unresolved(file).is_ok_and(|all| all.contains_key(SERVERS))
+    may_set(file, SERVERS)
 }
 
 pub(crate) fn names_a_registry(file: &Path) -> bool {
-    file.is_file() && unresolved(file).is_ok_and(|all| all.contains_key(REGISTRY))
+    may_set(file, REGISTRY)
+}
+
+/// Also true for a file that cannot be read: a profile's address must not replace the file's.
+fn may_set(file: &Path, key: &str) -> bool {
+    let lacks_key = |text: String| properties::find(&text, key).is_ok_and(|found| found.is_none());
+    // A pipe can be read only once.
+    file.is_file() && !args::read_lossy(file, FILE_BYTES_MAX).is_ok_and(lacks_key)
 }
 
 impl Profile {
@@ -274,4 +280,22 @@ fn show(name: Option<String>) -> Result<String, String> {
         format!("# Profile {name}, in {file}\n{lines}"),
         || json!({ "name": name, "file": file, "properties": all }),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_names_its_cluster_whatever_else_it_has() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (bytes, expected) in [
+            (&b"bootstrap.servers=staging:9092\nclient.id=a # f\xfcr\n"[..], true),
+            (b"bootstrap.servers=staging:9092\nclient.id=C:\\users\n", true),
+            (b"client.id=a # f\xfcr\n", false),
+        ] {
+            std::fs::write(file.path(), bytes).unwrap();
+            assert_eq!(names_a_cluster(file.path()), expected, "{}", bytes.escape_ascii());
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use vltava_client::files::host_sources;
 
 use super::args::read_lossy;
-use crate::config::{ServerConfig, Sources, load::Problems};
+use crate::config::{ServerConfig, Sources, Warning, load::Problems};
 
 /// Longest configuration file, in bytes.
 pub const CONFIG_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -14,7 +14,7 @@ pub const CONFIG_BYTES_MAX: u64 = 4 * 1024 * 1024;
 ///
 /// # Errors
 /// All mistakes, one a line.
-pub fn load(path: &Path, overrides: Vec<String>) -> Result<(ServerConfig, Vec<String>), String> {
+pub fn load(path: &Path, overrides: Vec<String>) -> Result<(ServerConfig, Vec<Warning>), String> {
     load_with(path, overrides, ServerConfig::load)
 }
 
@@ -40,7 +40,6 @@ pub fn load_with<T>(
     let sources = Sources { path: &name, text: &text, overrides, ..host_sources() };
     load(&sources).map_err(|problems| problems.to_string())
 }
-
 
 #[cfg(test)]
 mod tests {

@@ -95,13 +95,13 @@ fn shipped_files_load_without_a_warning() {
         let text = fs::read_to_string(&path).unwrap();
         let sources = Sources { path: &path, text: &text, ..Sources::default() };
         let (config, warnings) = ServerConfig::load(&sources).unwrap_or_else(|e| panic!("{e}"));
-        assert_eq!(warnings, Vec::<String>::new(), "{path}");
+        assert_eq!(warnings, [], "{path}");
         assert!(config.not_built_yet().is_empty(), "{path}");
     }
 }
 
 /// The configuration that the bytes of a file amount to, but for where its values stand.
-fn meant(bytes: Vec<u8>) -> (ServerConfig, Vec<String>) {
+fn meant(bytes: Vec<u8>) -> (ServerConfig, Vec<vltava_app::config::Warning>) {
     let text = text::decode(bytes);
     let sources = Sources { path: "server.properties", text: &text, ..Sources::default() };
     ServerConfig::load(&sources).unwrap_or_else(|e| panic!("{e}"))

@@ -37,7 +37,7 @@ pub(super) fn config(arguments: Check) -> ExitCode {
     };
 
     let (config, mut warnings) = match server_file::load(&arguments.file, arguments.overrides) {
-        Ok(loaded) => loaded,
+        Ok((config, warnings)) => (config, crate::config::load::warning::lines(&warnings)),
         Err(e) => {
             _ = output::report_json(|| to_json(None, std::slice::from_ref(&e), &[]));
             return fail(&e);

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     config::{
-        ServerConfig, Sources,
+        ServerConfig, Sources, Warning,
         load::{
             self,
             container::{self, Container, InitialTopic},
@@ -102,7 +102,7 @@ pub(super) fn run(arguments: Arguments) -> ExitCode {
 
 fn with_config<T>(
     edited: Option<&str>,
-    then: impl FnOnce(&Sources<'_>, ServerConfig, Vec<String>) -> Result<T, String>,
+    then: impl FnOnce(&Sources<'_>, ServerConfig, Vec<Warning>) -> Result<T, String>,
 ) -> Result<T, String> {
     let loaded = with_variables(environment(), edited, |sources| {
         let (config, warnings) = kubernetes::with_retries(sources, load)?;
@@ -206,7 +206,7 @@ fn mounts() -> Vec<PathBuf> {
 }
 
 /// Loads a configuration, with the names of variables in its errors.
-pub(super) fn load(sources: &Sources<'_>) -> Result<(ServerConfig, Vec<String>), String> {
+pub(super) fn load(sources: &Sources<'_>) -> Result<(ServerConfig, Vec<Warning>), String> {
     ServerConfig::load(sources).map_err(|mut problems| {
         problems.0.iter_mut().for_each(container::explain);
         problems.to_string()
@@ -252,13 +252,13 @@ fn with_variables<T>(
 fn start(
     sources: &Sources<'_>,
     config: ServerConfig,
-    mut warnings: Vec<String>,
+    mut warnings: Vec<Warning>,
 ) -> Result<ExitCode, String> {
     container_user::ensure_writable(&config)?;
     let config = match container_controller::secured(sources, &config) {
         Some(secured) => {
             let outdated = config.host_admission_warning();
-            warnings.retain(|text| outdated.is_none_or(|(risk, _)| !text.starts_with(risk)));
+            warnings.retain(|warning| Some(warning) != outdated.as_ref());
             load(&secured)?.0
         }
         None => config,
@@ -278,10 +278,11 @@ fn start(
     if let Some(formatting) = formatting {
         let id = &formatting.cluster_id;
         if formatting.by_default {
-            warnings.push(format!(
+            let text = format!(
                 "no cluster id is set; using the default of the Apache Kafka image, {id}. Set \
                  CLUSTER_ID to distinguish this cluster from others"
-            ));
+            );
+            warnings.push(text.into());
         }
         storage::format_for(&config, id, &formatting.words)?;
     }
@@ -293,7 +294,8 @@ fn start(
             false => e,
         }
     })?;
-    warnings.extend(container::without_volume(&config, sources.container.unwrap_or_default()));
+    let unsaved = container::without_volume(&config, sources.container.unwrap_or_default());
+    warnings.extend(unsaved.into_iter().map(Warning::from));
     let keys = load::raw(sources, false).map_err(|e| e.to_string())?;
     let lines = ready_lines(&config, container::zookeeper_address(&keys).is_some());
     let creator = (config.roles.broker && !topics.is_empty()).then(|| config.clone());

@@ -13,7 +13,7 @@ use std::{
 use super::{container, container_node, fail, kubernetes, start_check};
 use crate::{
     base::ports::Fs as _,
-    config::ServerConfig,
+    config::{ServerConfig, Warning},
     http::strimzi::Agent,
     node,
     os::{OsFs, process},
@@ -89,7 +89,7 @@ pub(super) fn run(args: Arguments) -> ExitCode {
 /// Runs the node until it has stopped; logs are set up. Calls `ready` when clients are served.
 pub(super) fn serve(
     config: ServerConfig,
-    warnings: &[String],
+    warnings: &[Warning],
     agent: Option<Agent>,
     ready: impl FnOnce(),
 ) -> ExitCode {
@@ -121,7 +121,7 @@ fn with_causes(error: &dyn Error) -> String {
 }
 
 /// The configuration, if this node may start with it.
-fn check(args: &Arguments) -> Result<(ServerConfig, Vec<String>), String> {
+fn check(args: &Arguments) -> Result<(ServerConfig, Vec<Warning>), String> {
     let (config, warnings) = server_file::load_with(&args.file, args.overrides(), |sources| {
         kubernetes::with_retries(sources, ServerConfig::load)
     })?;

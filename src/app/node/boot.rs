@@ -8,7 +8,7 @@ use crate::{
         NodeId, Uuid,
         ports::{Clock, Entropy, Fs},
     },
-    config::{ServerConfig, meta_properties::IdentityError},
+    config::{ServerConfig, Warning, meta_properties::IdentityError},
     controller::{
         ControllerClient, ControllerDriver, ControllerRegistration, ControllerSettings, Core,
         Policy, Settings as CoreSettings, TopicDefaults, await_older_controller, service_driver,
@@ -185,7 +185,7 @@ pub(crate) struct RunningNode {
 /// Why it did not start, or ended by itself.
 pub(crate) fn run(
     config: ServerConfig,
-    warnings: &[String],
+    warnings: &[Warning],
     agent: Option<Agent>,
     ready: impl FnOnce(),
 ) -> Result<(), NodeError> {

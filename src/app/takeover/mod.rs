@@ -34,7 +34,7 @@ mod exchange;
 #[cfg(test)]
 mod exchange_test;
 mod exports;
-pub mod join;
+pub(crate) mod join;
 pub(crate) mod kafka;
 mod plan;
 pub(crate) mod rollback;
@@ -47,7 +47,7 @@ pub(crate) mod zookeeper;
 #[cfg(test)]
 mod zookeeper_test;
 
-pub use exchange::Plan;
+pub(crate) use exchange::Plan;
 pub(crate) use exchange::WAYS_FROM_ZOOKEEPER;
 pub(crate) use exchange::{StoppedNode, TakeoverError};
 pub(crate) use plan::{Findings, Weight};

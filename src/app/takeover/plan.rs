@@ -19,7 +19,7 @@ pub(super) const CIDR_SINCE: Release = (4, 4);
 
 /// How a finding weighs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Weight {
+pub(crate) enum Weight {
     /// It stays as it is.
     Keeps,
     /// It will be different.
@@ -32,7 +32,7 @@ pub enum Weight {
 
 /// One thing to know, with its cause and fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// How it weighs.
     pub weight: Weight,
     /// What was found, and what to do.
@@ -41,11 +41,11 @@ pub struct Finding {
 
 /// All findings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Findings(pub(crate) Vec<Finding>);
+pub(crate) struct Findings(pub(crate) Vec<Finding>);
 
 impl Findings {
     /// Adds one.
-    pub fn add(&mut self, weight: Weight, text: impl Into<String>) {
+    pub(crate) fn add(&mut self, weight: Weight, text: impl Into<String>) {
         self.0.push(Finding { weight, text: text.into() });
     }
 

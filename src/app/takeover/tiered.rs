@@ -93,14 +93,8 @@ pub(crate) fn kafka_records(
     segment: &Segment,
     epochs: &[Epoch],
 ) -> [Vec<u8>; 2] {
-    let compact = |out: &mut Vec<u8>, length: usize| {
-        let mut rest = length + 1;
-        while rest >= 0x80 {
-            out.put_u8(rest as u8 | 0x80);
-            rest >>= 7;
-        }
-        out.put_u8(rest as u8);
-    };
+    let compact =
+        |out: &mut Vec<u8>, length: usize| crate::base::varint::write(out, length as u64 + 1);
     let sum = segment.summary.unwrap_or_default();
     [0, 1].map(|kind| {
         let mut out = vec![1, kind, 0];

@@ -53,7 +53,7 @@ pub(crate) const ROOTS: [&str; 15] = [
 
 /// What one znode has.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Znode {
+pub(crate) struct Znode {
     /// Its data.
     pub data: Vec<u8>,
     /// How often the data was changed.
@@ -67,7 +67,7 @@ pub(crate) type Znodes = BTreeMap<String, Znode>;
 
 /// Why a cluster cannot be taken over from ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ZookeeperError {
+pub(crate) enum ZookeeperError {
     /// Something must be done first.
     #[error("{0}")]
     Rejected(String),

@@ -108,5 +108,4 @@ impl Issuers {
         let mut reloads = self.reloads.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(reloads.entry(url.to_owned()).or_default())
     }
-
 }

@@ -1,5 +1,7 @@
 //! A member of a group with the consumer protocol (KIP-848, `ConsumerMembershipManager`), as a
 //! state machine. No I/O and no clock.
+//!
+//! Early heartbeats slow down without `base::Backoff`, because each response sets their maximum.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

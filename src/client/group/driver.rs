@@ -1,4 +1,6 @@
 //! The task of a group member: the connections and timers around the state machines.
+//!
+//! Metadata requests slow down without `base::Backoff`, because their maximum keeps changing.
 
 use std::{collections::BTreeSet, time::Duration};
 

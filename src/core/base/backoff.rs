@@ -27,6 +27,16 @@ impl Backoff {
         Duration::from_millis(u64::try_from((nanos + 500_000) / 1_000_000).unwrap_or(u64::MAX))
     }
 
+    /// The delay that follows `earlier` others, for a caller that keeps only a count.
+    #[must_use]
+    pub fn delay_after(mut self, earlier: u32) -> Duration {
+        // By then a nanosecond has doubled beyond any maximum.
+        for _ in 0..earlier.min(u64::BITS) {
+            self.next_delay();
+        }
+        self.next_delay()
+    }
+
     /// Starts again at the first delay.
     pub fn reset(&mut self) {
         self.delays = self.builder.build();
@@ -42,7 +52,8 @@ mod tests {
         let max = Duration::from_secs(30);
         for first in [0, 1, 5, 10, 20, 50, 100, 500, 1000].map(Duration::from_millis) {
             let (mut backoff, mut expected) = (Backoff::new(first, max), first);
-            for _ in 0..20 {
+            for earlier in 0..20 {
+                assert_eq!(Backoff::new(first, max).delay_after(earlier), expected);
                 assert_eq!(backoff.next_delay(), expected);
                 expected = (expected * 2).min(max);
             }

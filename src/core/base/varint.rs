@@ -1,5 +1,6 @@
 //! Varints as Kafka, Protobuf and Avro write them: 7 bits a byte, lowest first. Readers advance the
-//! slice. `record` has its own readers, which also read from a decompressing stream.
+//! slice. `record` has its own readers, which also read from a decompressing stream, and `wire` its
+//! own writer for `BytesMut`.
 
 /// Why bytes are not a varint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

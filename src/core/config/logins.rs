@@ -41,13 +41,19 @@ impl ServerConfig {
 
     /// The risk of [`Self::admits_nodes_by_host`] and its fix, where that applies.
     #[must_use]
-    pub fn host_admission_warning(&self) -> Option<(&'static str, &'static str)> {
+    pub fn host_admission_risk(&self) -> Option<(&'static str, &'static str)> {
         self.admits_nodes_by_host().then_some((
             "no controller listener authenticates, so any process on this host or on the host of \
              a voter or registered broker can act as a node, regardless of ACLs",
             "give the controller listener SASL, or SSL with ssl.client.auth=required, and add the \
              nodes' principal to super.users",
         ))
+    }
+
+    /// That risk and its fix, as [`Self::load`] returns them.
+    #[must_use]
+    pub fn host_admission_warning(&self) -> Option<super::Warning> {
+        self.host_admission_risk().map(|(risk, fix)| format!("{risk}: {fix}").into())
     }
 }
 

@@ -44,7 +44,7 @@ pub use endpoint::{Endpoint, SecurityProtocol, Voter};
 pub use keys::{groups::ShareGroupSettings, topics::TopicConfig};
 pub use layers::{ConfigSource, Layers};
 pub use listener::Listener;
-pub use load::{Problem, Problems, Settings, Sources};
+pub use load::{Problem, Problems, Settings, Sources, warning::Warning};
 pub use server::ServerConfig;
 pub use share_group::ShareReset;
 pub use topic::{CompressionType, TimestampType};

@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::{
+    Warning,
     endpoint::{self, Endpoint, SecurityProtocol, Voter},
     http,
     keys::{
@@ -474,7 +475,7 @@ fn check_beside(config: &ServerConfig, out: &mut Collector<'_>) {
 }
 
 /// What is worth telling once at boot though nothing is wrong.
-pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
+pub(super) fn warnings(config: &ServerConfig) -> Vec<Warning> {
     let mut out = Vec::new();
     let (beat, session) = (config.cluster.heartbeat_interval_ms, config.cluster.session_timeout_ms);
     if i64::from(beat) * 2 > i64::from(session) {
@@ -514,33 +515,41 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
             }
         }
     }
-    out.extend(config.host_admission_warning().map(|(risk, fix)| format!("{risk}: {fix}")));
     out.extend(http::warning(config).map(str::to_owned));
     out.extend(oauth::warnings(config));
     out.extend(super::oidc::warnings(config));
     out.extend(super::registry::warning(config).map(str::to_owned));
+
+    let mut out: Vec<_> = out.into_iter().map(Warning::from).collect();
+    out.extend(config.host_admission_warning());
     let https = config.https().or_else(|| super::registry::as_http(config)?.https());
     for (name, setting) in fixed.iter() {
         let (listener, base) = load::split_listener_prefix(name);
+        let mut warn = |why: &str| {
+            out.push(Warning::about(
+                name,
+                &setting.origin,
+                &format!("{name} has no effect: {why}"),
+            ));
+        };
         let upper = listener.map(str::to_ascii_uppercase);
         if let Some(listener) = upper
             && config.listener(&listener).is_none()
             && (listener != http::HTTPS || https.is_none())
             && !config.controller_listener_names.contains(&listener)
         {
-            let origin = &setting.origin;
-            out.push(format!("{origin}: {name} has no effect: there is no listener {listener}"));
+            warn(&format!("there is no listener {listener}"));
         }
         let own = listener.map(|l| format!("listener.name.{l}.{base}"));
         if base == "sasl.jaas.config" && (name == base || own.as_deref() == Some(name)) {
             let line = "a server applies it only with a listener and mechanism prefix, as in \
                  listener.name.external.plain.sasl.jaas.config";
-            out.push(format!("{}: {name} has no effect: {line}", setting.origin));
+            warn(line);
         }
         let is_custom = base == oauth::LOGIN_HANDLER && !oauth::is_built_in_login(&setting.value);
         let custom = is_custom.then_some("Java classes are not loaded");
         if let Some(why) = without_effect(base).or(custom) {
-            out.push(format!("{}: {name} has no effect: {why}", setting.origin));
+            warn(why);
         }
     }
     out

@@ -136,7 +136,7 @@ impl ServerConfig {
     ///
     /// # Errors
     /// Every mistake that was found, one a line.
-    pub fn load(sources: &Sources<'_>) -> Result<(Self, Vec<String>), Problems> {
+    pub fn load(sources: &Sources<'_>) -> Result<(Self, Vec<super::Warning>), Problems> {
         let loaded = load::load(sources)?;
         let config = Self::resolve(Layers::fixed(loaded.settings))?;
         let mut warnings = loaded.warnings;
@@ -380,6 +380,7 @@ pub(super) mod tests {
             overrides: changes.lines().map(str::to_owned).collect(),
             ..Sources::default()
         })
+        .map(|(config, warnings)| (config, load::warning::lines(&warnings)))
         .map_err(|p| p.to_string())
     }
 

@@ -480,7 +480,6 @@ impl Delta {
             (old != new).then_some((*id, old.map(AsRef::as_ref), new.map(AsRef::as_ref)))
         })
     }
-
 }
 
 fn known(fits: bool, id: Uuid) -> Result<(), ReplayError> {

@@ -12,6 +12,7 @@ use super::{
     control::{ControlType, control_batch},
     records::{RecordError, Records, section},
 };
+use crate::base::varint::{VarintError, read_u32};
 use crate::base::{LeaderEpoch, NodeId, Offset, Uuid, varint};
 
 /// Name of the file that older versions wrote into every formatted directory.
@@ -294,15 +295,10 @@ impl<'a> Fields<'a> {
     }
 
     fn uvarint(&mut self) -> Result<u32, BootstrapError> {
-        let mut value = 0;
-        for shift in [0, 7, 14, 21, 28] {
-            let [byte] = self.array()?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(BootstrapError::Shape("a varint is too long"))
+        read_u32(&mut self.0).map_err(|e| match e {
+            VarintError::Truncated => BootstrapError::Shape("unexpected end of data"),
+            VarintError::TooLong => BootstrapError::Shape("a varint is too long"),
+        })
     }
 
     fn length(&mut self) -> Result<usize, BootstrapError> {

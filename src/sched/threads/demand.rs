@@ -1,4 +1,6 @@
 //! Decides how many workers are active.
+//!
+//! The hold on workers doubles without `base::Backoff`, because it also shrinks with time.
 
 use std::time::Duration;
 

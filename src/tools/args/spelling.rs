@@ -1,7 +1,5 @@
 //! Rewrites the spellings that Kafka's parsers (jopt-simple, argparse4j) accept into clap's.
 //! clap has no setting for a long option with one dash, or for a value that a flag ignores.
-//!
-//! clap has no setting for all of them, and scripts for Kafka's tools depend on them.
 
 use clap::{Arg, ArgAction, Command};
 

@@ -13,7 +13,7 @@ const OPEN_FILES: u64 = 100_000;
 
 pub(super) fn examine(config: &ServerConfig) -> Vec<Finding> {
     let mut out = contradictions(&config.layers);
-    out.extend(config.host_admission_warning().map(|(risk, fix)| Finding::new(risk, fix)));
+    out.extend(config.host_admission_risk().map(|(risk, fix)| Finding::new(risk, fix)));
     let fix = "change that listener's JAAS options, and restart the node";
     out.extend(oauth::warnings(config).into_iter().map(|what| Finding::new(what, fix)));
     if Unapplied::exists(config) {

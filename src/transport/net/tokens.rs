@@ -145,7 +145,9 @@ impl Tokens {
         }
         let Some(client) = &source.client else {
             let text = fetch::fetch(&source.url, &source.tls, &self.fs, RESPONSE_BYTES_MAX).await?;
-            return given(String::from_utf8_lossy(&text).trim());
+            return given(
+                crate::config::load::text::decode_strict("the token file", &text)?.trim(),
+            );
         };
         let (authorization, fields) = oauth::request(client);
         let mut backoff = Backoff::new(RETRY, Duration::MAX);

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     base::ports::{Entropy as _, Fs as _},
     cli::{start_check, storage},
-    config::{ServerConfig, Sources, registry},
+    config::{ServerConfig, Sources, load::Origin, registry},
     os::{OsEntropy, OsFs, access},
     preflight::{self, Use},
     tools::{args, output::note, server_file::CONFIG_BYTES_MAX},
@@ -232,8 +232,8 @@ fn load(
     let by_option = |text: &str| text.replace("--override", "--config");
     let (config, warnings) =
         ServerConfig::load(&sources).map_err(|problems| by_option(&problems.to_string()))?;
-    let own = warnings.iter().filter(|warning| warning.contains("--override"));
-    ignored.extend(own.map(|warning| by_option(warning)));
+    let own = warnings.iter().filter(|warning| warning.origin() == Some(&Origin::Argument));
+    ignored.extend(own.map(|warning| by_option(&warning.to_string())));
     Ok(config)
 }
 

@@ -2,7 +2,7 @@
 
 use super::Keys;
 use crate::{
-    config::{Problem, Problems, ServerConfig, load::Origin, tier},
+    config::{Problem, Problems, ServerConfig, Warning, load::Origin, tier},
     http::strimzi::PORTS,
 };
 
@@ -122,12 +122,13 @@ fn field(problem: &Problem) -> Option<String> {
 
 /// Replaces the warnings about each key of an optional plug-in by one for its field.
 pub(super) fn warnings(
-    mut warnings: Vec<String>,
+    mut given: Vec<Warning>,
     keys: &Keys,
     environment: &[(String, String)],
-) -> Vec<String> {
-    warnings.retain(|line| !OF_PLUG_INS.iter().any(|prefix| line.contains(&format!(": {prefix}"))));
+) -> Vec<Warning> {
+    given.retain(|warning| !OF_PLUG_INS.iter().any(|prefix| warning.has_key_prefix(prefix)));
 
+    let mut warnings = Vec::new();
     if keys.keys().any(|key| key.starts_with("cruise.control.")) {
         warnings.push(
             "spec.cruiseControl: Cruise Control gets no metrics from this node, so a \
@@ -148,7 +149,8 @@ pub(super) fn warnings(
             format!("spec.kafka.config: {key}: {class} is ignored: Java classes are not loaded")
         }));
     }
-    warnings
+    given.extend(warnings.into_iter().map(Warning::from));
+    given
 }
 
 #[cfg(test)]
@@ -167,7 +169,8 @@ mod tests {
         let environment = environment.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
         let sources = Sources { path: "f", text: &text, environment, ..Sources::default() };
         let keys = load::raw(&sources, false).unwrap();
-        super::super::configure(&sources, &keys).map(|(_, warnings)| warnings)
+        super::super::configure(&sources, &keys)
+            .map(|(_, warnings)| load::warning::lines(&warnings))
     }
 
     #[test]

@@ -14,7 +14,8 @@ use vltava_client::files::host_sources;
 use super::{container_user, kubernetes, server, start_check, storage};
 use crate::{
     config::{
-        Problems, SecurityProtocol, ServerConfig, Sources, load, meta_properties::METADATA_LOG,
+        Problems, SecurityProtocol, ServerConfig, Sources, Warning, load,
+        meta_properties::METADATA_LOG,
     },
     http::strimzi::Agent,
     node::identity::holds_stray_metadata,
@@ -57,7 +58,7 @@ pub(super) fn start() -> Result<ExitCode, String> {
 pub(super) fn check() -> Result<(), String> {
     with_sources(|sources, keys| {
         let (config, warnings) = configure(sources, keys)?;
-        warnings.iter().for_each(|warning| note(warning));
+        warnings.iter().for_each(|warning| note(&warning.to_string()));
         start_check::check_files(&config)
     })
 }
@@ -81,7 +82,7 @@ fn with_sources<T>(
     then(&sources, &load::raw(&sources, false).map_err(fields::explain)?)
 }
 
-fn configure(sources: &Sources<'_>, keys: &Keys) -> Result<(ServerConfig, Vec<String>), String> {
+fn configure(sources: &Sources<'_>, keys: &Keys) -> Result<(ServerConfig, Vec<Warning>), String> {
     let mut problems = fields::required_classes(keys);
 
     match ServerConfig::load(sources) {

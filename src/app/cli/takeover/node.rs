@@ -6,7 +6,7 @@ use super::zookeeper::Zookeeper;
 use crate::{
     base::ports::{Clock as _, Fs},
     cli::{container, print, start_check},
-    config::{ServerConfig, Sources, legacy::Release, load},
+    config::{ServerConfig, Sources, Warning, legacy::Release, load},
     log::LogDir,
     os::{OsClock, OsFs},
     preflight::{self, Use},
@@ -22,7 +22,7 @@ const LOOKS: usize = 3;
 /// A configured node.
 pub(super) struct Node<'a> {
     pub(super) config: ServerConfig,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
     keys: Keys,
     /// Of its properties file.
     path: String,
@@ -150,9 +150,10 @@ impl<'a> Node<'a> {
         for problem in problems.into_iter().chain(self.wrong_cluster.clone()) {
             findings.add(Weight::Refuses, problem);
         }
-        let is_used_here = |warning: &&String| znodes.is_some() && warning.contains(": zookeeper.");
+        let is_used_here =
+            |warning: &Warning| znodes.is_some() && warning.has_key_prefix("zookeeper.");
         for warning in self.warnings.iter().filter(|warning| !is_used_here(warning)) {
-            findings.add(Weight::Changes, warning);
+            findings.add(Weight::Changes, warning.to_string());
         }
         if let Some((zookeeper, znodes)) = self.zookeeper.zip(znodes) {
             brokers::judge(znodes, config, self.has_chosen_voters, findings);

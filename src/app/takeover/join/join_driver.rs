@@ -13,7 +13,7 @@ use crate::{
 
 /// A broker's place beside those of Apache Kafka.
 #[derive(Debug)]
-pub struct Joined {
+pub(crate) struct Joined {
     relay: Arc<Relay>,
     transport: Arc<KafkaTransport>,
     verdict: watch::Receiver<Verdict>,
@@ -25,7 +25,7 @@ impl Joined {
     ///
     /// # Errors
     /// `settings` have a cluster id that cannot be sent.
-    pub fn start(settings: ObserverSettings, peer: PeerConfig) -> Result<Self, QuorumError> {
+    pub(crate) fn start(settings: ObserverSettings, peer: PeerConfig) -> Result<Self, QuorumError> {
         let relay = Arc::new(Relay::new(&settings)?);
         let (lead, known) = watch::channel(Lead::Unknown);
         let (verdict, verdict_rx) = watch::channel(Verdict::Open);
@@ -46,13 +46,13 @@ impl Joined {
 
     /// Where the broker learns metadata from.
     #[must_use]
-    pub fn source(&self) -> Arc<dyn MetadataSource> {
+    pub(crate) fn source(&self) -> Arc<dyn MetadataSource> {
         Arc::clone(&self.relay) as _
     }
 
     /// The way to the controllers.
     #[must_use]
-    pub fn transport(&self) -> Arc<dyn ControllerTransport> {
+    pub(crate) fn transport(&self) -> Arc<dyn ControllerTransport> {
         Arc::clone(&self.transport) as _
     }
 
@@ -70,7 +70,7 @@ impl Joined {
     }
 
     /// Ends it, and all subscriptions.
-    pub async fn shutdown(self) {
+    pub(crate) async fn shutdown(self) {
         self.task.abort();
         // It was aborted: the error says just that.
         let _ = self.task.await;

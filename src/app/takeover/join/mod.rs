@@ -31,7 +31,7 @@ mod tail;
 mod transport_driver;
 
 pub(crate) use disks_driver::check_disks;
-pub use join_driver::Joined;
+pub(crate) use join_driver::Joined;
 
 use crate::quorum::Address;
 

@@ -62,7 +62,7 @@ pub(super) enum Step {
 
 /// Why a record cannot be taken.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnknownRecord {
+pub(crate) enum UnknownRecord {
     /// Its kind is not known.
     #[error("a record of type {0}, which only a newer Apache Kafka writes")]
     Kind(u32),
@@ -108,7 +108,7 @@ pub(super) fn step(bytes: &Bytes, image: &Image) -> Result<Step, UnknownRecord> 
 ///
 /// # Errors
 /// It is none of Kafka's, or of a newer one.
-pub fn alone(bytes: &Bytes) -> Result<(u32, i16, Option<Record>), UnknownRecord> {
+pub(crate) fn alone(bytes: &Bytes) -> Result<(u32, i16, Option<Record>), UnknownRecord> {
     let framed = Framed::open(bytes)?;
     let record = match fields(&framed, &Image::default())? {
         Step::Apply(record) => Some(record),

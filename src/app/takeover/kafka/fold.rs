@@ -29,7 +29,7 @@ pub(super) const BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// What is wrong with a batch.
 #[derive(Debug, thiserror::Error)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// It is damaged.
     #[error("the metadata is corrupt at offset {0}: {1}")]
     Damaged(Offset, String),

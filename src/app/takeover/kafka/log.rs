@@ -29,7 +29,7 @@ const QUORUM_STATE_BYTES_MAX: u64 = 64 * 1024;
 
 /// The metadata of a stopped node.
 #[derive(Debug, Clone, Default)]
-pub struct KafkaMetadata {
+pub(crate) struct KafkaMetadata {
     /// Where it ends.
     pub id: SnapshotId,
     /// The newest epoch that the node knew of.
@@ -46,7 +46,7 @@ pub struct KafkaMetadata {
 
 /// Why metadata cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub enum KafkaLogError {
+pub(crate) enum KafkaLogError {
     /// A file cannot be read.
     #[error("{}: {source}", .path.display())]
     Io {
@@ -92,7 +92,10 @@ pub enum KafkaLogError {
 ///
 /// # Errors
 /// See [`KafkaLogError`]: nothing of it can be used then.
-pub fn read(fs: &dyn Fs, partition_dir: &Path) -> Result<Option<KafkaMetadata>, KafkaLogError> {
+pub(crate) fn read(
+    fs: &dyn Fs,
+    partition_dir: &Path,
+) -> Result<Option<KafkaMetadata>, KafkaLogError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
         move |source| KafkaLogError::Io { path, source }

@@ -18,7 +18,7 @@ const SUFFIX: &str = ".checkpoint";
 
 /// Where a snapshot stands: its name says it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SnapshotId {
+pub(crate) struct SnapshotId {
     /// The epoch of the last record in it: what Raft compares first.
     pub epoch: LeaderEpoch,
     /// The offset after that record.
@@ -28,7 +28,7 @@ pub struct SnapshotId {
 impl SnapshotId {
     /// The file's name (`Snapshots.filenameFromSnapshotId`).
     #[must_use]
-    pub fn file_name(self) -> String {
+    pub(crate) fn file_name(self) -> String {
         format!("{:020}-{:010}{SUFFIX}", self.end, self.epoch)
     }
 
@@ -46,7 +46,7 @@ impl SnapshotId {
 ///
 /// # Errors
 /// A record that Kafka's format cannot hold.
-pub fn encode(
+pub(crate) fn encode(
     id: SnapshotId,
     records: impl IntoIterator<Item = Record>,
     version: i16,

@@ -26,7 +26,7 @@ use super::{
     records::TopicPartition,
 };
 use crate::{
-    base::{ErrorCode, NodeId, PartitionId},
+    base::{Backoff, ErrorCode, NodeId, PartitionId},
     net::{NetError, PeerClient, PeerConfig},
     wire::{
         DecodeError, EncodeError,
@@ -72,8 +72,7 @@ impl Piece {
     }
 
     fn pause(&self) -> Duration {
-        let doubled = self.failures.saturating_sub(1).min(16);
-        FIRST_PAUSE.saturating_mul(1 << doubled).min(LONGEST_PAUSE)
+        Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).delay_after(self.failures.saturating_sub(1))
     }
 }
 

@@ -114,7 +114,6 @@ impl Partition {
         Err(ApiError { message, ..ErrorCode::PolicyViolation.into() })
     }
 
-
     /// Aborts the open transactions, whose markers can no longer come.
     pub(super) fn abort_open(&mut self, now: Now) -> Result<(), ApiError> {
         self.abort_open_below(Offset::MAX, now)

@@ -44,7 +44,6 @@ pub enum Seen {
     Cold(Vec<FileSlice>),
 }
 
-
 /// The waits of one request.
 pub(crate) struct Waits<'a> {
     wake_up: &'a WakeUp,

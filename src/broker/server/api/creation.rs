@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::share_state;
 use crate::{
-    base::ErrorCode,
+    base::{Backoff, ErrorCode},
     pb::controller::{self as pb, submit_request::Command},
     server::{Broker, audit, context::Caller, forward::code},
 };
@@ -29,7 +29,8 @@ const REMEMBERED_MAX: usize = 1024;
 #[derive(Debug, Clone)]
 struct Failed {
     why: String,
-    pause: Duration,
+    /// Failures in a row before this one.
+    earlier: u32,
     again_at: Instant,
     /// Brokers that were alive: with others it may work.
     brokers: usize,
@@ -65,14 +66,15 @@ impl Creations {
         let mut failed = self.failed();
         let before = failed.remove(topic);
         let Some(why) = failure else { return false };
-        let pause = before.as_ref().map_or(PAUSE, |f| (f.pause * 2).min(PAUSE_MAX));
+        let earlier = before.as_ref().map_or(0, |f| f.earlier.saturating_add(1));
+        let pause = Backoff::new(PAUSE, PAUSE_MAX).delay_after(earlier);
         let is_new = before.is_none_or(|f| f.why != why);
         if failed.len() >= REMEMBERED_MAX {
             failed.retain(|_, f| now < f.again_at);
         }
         if failed.len() < REMEMBERED_MAX {
             let (why, again_at) = (why.to_owned(), now + pause);
-            failed.insert(topic.to_owned(), Failed { why, pause, again_at, brokers });
+            failed.insert(topic.to_owned(), Failed { why, earlier, again_at, brokers });
         }
         is_new
     }

@@ -533,9 +533,9 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
 
     fn backoff(&self) -> Option<Backoff> {
         let first = self.timeouts.retry_backoff.max(Duration::from_millis(1));
-        // Doubles up to twenty times the first pause, as a peer that restarts is soon back.
-        let pauses = (0..).map(move |n: u32| first * 2u32.pow(n.min(4)).min(20));
-        Some(Backoff::new(pauses))
+        // The maximum is low, as a peer that restarts is soon back.
+        let mut pauses = crate::base::Backoff::new(first, first * 16);
+        Some(Backoff::new(std::iter::repeat_with(move || pauses.next_delay())))
     }
 }
 

@@ -129,7 +129,7 @@ fn unset(password: &str) -> String {
 pub(super) fn settings(
     given: &BTreeMap<&str, &str>,
     sources: &Sources<'_>,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<super::Warning>,
 ) -> Result<Vec<Given>, String> {
     let variables = Variables::read(sources)?;
     let is_bitnami = !variables.0.is_empty()
@@ -150,11 +150,12 @@ pub(super) fn settings(
     if BITNAMI_FILES.contains(&sources.path) {
         let names: Vec<_> = variables.0.keys().map(String::as_str).collect();
         if !names.is_empty() {
-            warnings.push(format!(
+            let text = format!(
                 "environment: {} add no settings to {}, as in Bitnami's image",
                 names.join(", "),
                 sources.path
-            ));
+            );
+            warnings.push(text.into());
         }
     } else if is_bitnami {
         image.add_tls()?;

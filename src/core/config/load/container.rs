@@ -181,11 +181,12 @@ pub(super) fn settings(sources: &Sources<'_>, reader: &mut Reader) -> Vec<Given>
     }
     dialects::complete(sources, &mut out, reader);
     if sources.path == WHOLE_FILE && !out.is_empty() {
-        reader.warnings.push(format!(
+        let text = format!(
             "environment: {} are ignored because {WHOLE_FILE} is the complete configuration, as \
              in Bitnami's image",
             named(out.iter().map(|g| &g.origin))
-        ));
+        );
+        reader.warnings.push(text.into());
         out.clear();
     }
     out

@@ -24,7 +24,11 @@ fn outcome(variables: &[(&str, &str)]) -> Result<(ServerConfig, String, Formatti
     })?;
     let empty = Ensemble::read(config.all_directories(), &config.metadata_log_dir, |_| Ok(None));
     let formatting = container::formatting(&sources, &config, &empty)?;
-    Ok((config, warnings.join("\n"), formatting.ok_or("nothing is formatted")?))
+    Ok((
+        config,
+        super::warning::lines(&warnings).join("\n"),
+        formatting.ok_or("nothing is formatted")?,
+    ))
 }
 
 #[test]

@@ -11,6 +11,7 @@ use super::{
     providers::{BadProvider, Providers},
     text,
     typed::unquoted,
+    warning::{self, Warning},
 };
 use crate::config::keys::ignored;
 
@@ -54,14 +55,14 @@ pub fn client_properties(
     }
     match reader.problems.first() {
         Some(problem) => Err(problem.to_string()),
-        None => Ok((out, reader.warnings)),
+        None => Ok((out, warning::lines(&reader.warnings))),
     }
 }
 
 /// Reads sources, and keeps what is to be reported about them.
 #[derive(Default)]
 pub(super) struct Reader {
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Warning>,
     pub(super) problems: Vec<Problem>,
 }
 
@@ -126,11 +127,15 @@ impl Reader {
         entries.into_iter().map(given).collect()
     }
 
+    pub(super) fn warn(&mut self, key: &str, origin: &Origin, text: &str) {
+        self.warnings.push(Warning::about(key, origin, text));
+    }
+
     /// Reports and drops the values that are not valid text, and removes quotes around keys.
     fn checked(&mut self, mut given: Vec<Given>) -> Vec<Given> {
         given.retain_mut(|Given { name, value, origin }| {
             if let Some(inner) = unquoted(name).map(str::to_owned) {
-                self.warnings.push(format!("{origin}: quotes around the key are ignored"));
+                self.warn(&inner, origin, "quotes around the key are ignored");
                 *name = inner;
             }
             if text::is_valid(value) || is_text(&spelled(name), value) {
@@ -157,10 +162,10 @@ impl Reader {
                     self.problems.push(Problem::of_all(format!("environment {variable}: {rule}")));
                     continue;
                 }
-                self.warnings.push(format!(
+                self.warnings.push(Warning::from(format!(
                     "environment {variable} is ignored: no such configuration key; did you mean \
                      {near}?"
-                ));
+                )));
             }
         }
     }
@@ -189,7 +194,7 @@ impl Reader {
         // "Listeners:" over some lines is a heading.
         let name = if raw.trim().is_empty() { typed.clone() } else { spelled(&typed) };
         if name != typed {
-            self.warnings.push(format!("{origin}: {typed} is interpreted as {name}"));
+            self.warn(&name, &origin, &format!("{typed} is interpreted as {name}"));
         }
         match meant(&name, &raw) {
             Ok(meant) => {
@@ -199,7 +204,7 @@ impl Reader {
                     let value =
                         key_of(&name).map(|_| format!(" is interpreted as {}", meant.value));
                     let value = value.unwrap_or_default();
-                    self.warnings.push(format!("{origin}: {name}{value}: {why}"));
+                    self.warn(&name, &origin, &format!("{name}{value}: {why}"));
                 }
                 Some(Given { name, value: meant.value, origin })
             }
@@ -221,10 +226,11 @@ impl Reader {
             }
             Ok(found) => {
                 for placeholder in found.unknown {
-                    self.warnings.push(format!(
-                        "{origin}: {name}: cannot resolve {placeholder}, so it is used literally; \
-                         see config.providers"
-                    ));
+                    let text = format!(
+                        "{name}: cannot resolve {placeholder}, so it is used literally; see \
+                         config.providers"
+                    );
+                    self.warn(name, origin, &text);
                 }
                 Some(found.value.trim_matches(|c| c <= ' ').to_owned())
             }

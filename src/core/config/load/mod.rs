@@ -19,6 +19,7 @@ mod providers;
 pub mod text;
 pub(super) mod typed;
 mod unenforced;
+pub mod warning;
 mod zookeeper;
 
 use container::Container;
@@ -27,6 +28,7 @@ use given::{Given, Reader};
 pub use providers::kubernetes;
 use providers::{Declared, Providers};
 pub use unenforced::is_custom_class;
+use warning::Warning;
 
 use super::{
     keys::{self, Key, ignored},
@@ -195,7 +197,7 @@ pub struct Loaded {
     /// The settings.
     pub settings: Settings,
     /// One line each: ignored keys with the reason, keys that stand twice.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// The base key of `name` and its prefix `listener.name.<listener>.` if it has one
@@ -267,7 +269,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
         has_log_file,
         sources.container.is_some(),
     );
-    loader.reader.warnings.extend(without_effect);
+    loader.reader.warnings.extend(without_effect.map(Warning::from));
     loader.finish()
 }
 
@@ -309,7 +311,7 @@ struct Loader {
     providers: Declared,
     echoes: UnknownKeys,
     /// Keys without a meaning here, with the line that says so.
-    passed_by: BTreeMap<String, String>,
+    ignored: BTreeMap<String, Warning>,
 }
 
 impl Loader {
@@ -317,7 +319,7 @@ impl Loader {
         if providers::is_about_providers(&given.name) {
             return;
         }
-        let Some(key) = key_of(&given.name) else { return self.unknown(&given.name, given.origin) };
+        let Some(key) = key_of(&given.name) else { return self.unknown(&given) };
         let Some(value) = self.reader.look_up(&given, providers) else { return };
         let Given { name, value: typed, origin } = given;
         let value = match key.kind {
@@ -336,17 +338,17 @@ impl Loader {
             && list.len() < all.len()
         {
             let list = list.join(",");
-            self.reader
-                .warnings
-                .push(format!("{origin}: {name} has duplicate entries; using {list}"));
+            self.reader.warn(
+                &name,
+                &origin,
+                &format!("{name} has duplicate entries; using {list}"),
+            );
         }
         let comment = meant::kept_comment(&name, &typed);
-        self.reader.warnings.extend(comment.map(|warning| format!("{origin}: {warning}")));
+        self.reader.warnings.extend(comment.map(|text| Warning::about(&name, &origin, &text)));
         let other = self.settings.get(&name).filter(|before| before.value != value);
-        if let (Some(_), Origin::File { line, path }) = (other, &origin) {
-            self.reader
-                .warnings
-                .push(format!("{path}:{line}: {name} is set twice; using this line"));
+        if let (Some(_), Origin::File { .. }) = (other, &origin) {
+            self.reader.warn(&name, &origin, &format!("{name} is set twice; using this line"));
         }
         self.settings.insert(name, Setting { value, origin });
     }
@@ -379,12 +381,15 @@ impl Loader {
 
     /// A key without a row in the table. Reporters, tools and other systems have keys of their own in
     /// a server's file, and Kafka passes them by; our own it cannot know.
-    fn unknown(&mut self, name: &str, origin: Origin) {
+    fn unknown(&mut self, given: &Given) {
+        let (name, origin) = (given.name.as_str(), given.origin.clone());
         let (prefix, base) = split_listener_prefix(name);
         if let Some(why) = ignored::find(base) {
             let instead = why.instead.map(|k| format!("; see {k}")).unwrap_or_default();
-            let line = format!("{origin}: {name} is ignored: {}{instead}", why.reason);
-            self.passed_by.entry(name.to_owned()).or_insert(line);
+            let line = format!("{name} is ignored: {}{instead}", why.reason);
+            self.ignored
+                .entry(name.to_owned())
+                .or_insert_with(|| Warning::about(name, &origin, &line));
             return;
         }
         let hint = match (keys::nearest(base), prefix, &origin) {
@@ -403,16 +408,22 @@ impl Loader {
                 format!("no such configuration key{hint}"),
             );
         }
-        let name = if name.is_empty() { "a line without a key" } else { name };
-        let line = format!("{origin}: {name} is ignored: no such configuration key{hint}");
-        self.passed_by.entry(name.to_owned()).or_insert(line);
+
+        // A lone word may be a password, or a line of a private key that lacks its backslash.
+        let is_word = !name.contains('.') && given.value.trim_matches(['=', ' ']).is_empty();
+        let line = match name {
+            "" => "a line without a key is ignored".to_owned(),
+            _ if is_word => "the line is ignored: it is not of the form key=value".to_owned(),
+            _ => format!("{name} is ignored: no such configuration key{hint}"),
+        };
+        self.ignored.entry(name.to_owned()).or_insert_with(|| Warning::about(name, &origin, &line));
     }
 
     fn finish(mut self) -> Result<Loaded, Problems> {
         if !self.reader.problems.is_empty() {
             return Err(Problems(self.reader.problems));
         }
-        self.reader.warnings.extend(self.passed_by.into_values());
+        self.reader.warnings.extend(self.ignored.into_values());
         // Each of the two names fills the other (`AbstractKafkaConfig.populateSynonyms`).
         for (from, to) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
             if let (Some(given), false) = (self.settings.get(from), self.settings.contains_key(to))
@@ -458,7 +469,7 @@ mod tests {
         assert_eq!(get("log.dirs"), "/a");
         assert_eq!(get("listener.name.sasl_ssl.ssl.keystore.type"), "PEM");
         assert_eq!(get("vltava.log.level"), "debug");
-        assert_eq!(loaded.warnings, Vec::<String>::new());
+        assert_eq!(warning::lines(&loaded.warnings), Vec::<String>::new());
     }
 
     #[test]
@@ -495,7 +506,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(
-            loaded.warnings,
+            warning::lines(&loaded.warnings),
             [
                 "server.properties:6: num.partitions is set twice; using this line",
                 "server.properties:7: cruise.control.metrics.topic is ignored: no such \
@@ -512,6 +523,15 @@ mod tests {
     }
 
     #[test]
+    fn stray_lines_of_a_private_key_are_not_quoted() {
+        let warnings =
+            warning::lines(&from_text("MIIEvQIBADANBg\nkqhkiG9w0BAQ==").unwrap().warnings);
+        let rule = "the line is ignored: it is not of the form key=value";
+        let expected = |line| format!("server.properties:{line}: {rule}");
+        assert_eq!(warnings, [1, 2].map(expected));
+    }
+
+    #[test]
     fn variables_of_others_are_let_alone() {
         let loaded = |names: &[&str]| {
             let environment =
@@ -524,7 +544,7 @@ mod tests {
             ["VLTAVA_PORT", "VLTAVA_SERVICE_HOST", "VLTAVA_PORT_9092_TCP_ADDR", "VLTAVA_HOME"];
         assert_eq!(loaded(&names), loaded(&[]));
         assert_eq!(
-            loaded(&["VLTAVA_NUM_IO_TREADS"]).warnings,
+            warning::lines(&loaded(&["VLTAVA_NUM_IO_TREADS"]).warnings),
             ["environment VLTAVA_NUM_IO_TREADS is ignored: no such configuration key; did you \
               mean VLTAVA_NUM_IO_THREADS?"]
         );
@@ -546,7 +566,10 @@ mod tests {
         let loaded = load("broker.rack=${env:RACK}\nssl.key.password=${env:NONE}").unwrap();
         assert_eq!(loaded.settings.get("broker.rack").unwrap().value, "\"r\" # 1", "as it stands");
         assert_eq!(loaded.settings.get("ssl.key.password").unwrap().value, "${env:NONE}");
-        assert!(loaded.warnings[0].starts_with("f:5: ssl.key.password: cannot resolve"));
+        assert!(
+            warning::lines(&loaded.warnings)[0]
+                .starts_with("f:5: ssl.key.password: cannot resolve")
+        );
         let secret = load("ssl.key.password=${env:RACK}").unwrap().settings;
         assert_eq!(secret.get("ssl.key.password").unwrap().value, "\"r\" # 1");
         let shown = describe_broker(&Layers::fixed(secret));
@@ -567,7 +590,7 @@ mod tests {
         assert_eq!((get("node.id"), get("log.dirs")), ("1".to_owned(), "/a".to_owned()));
         assert_eq!(get("listener.name.inner_1.max.connections"), "5");
         assert_eq!(
-            loaded.warnings,
+            warning::lines(&loaded.warnings),
             [
                 "server.properties:2: NODE.ID is interpreted as node.id",
                 "server.properties:3: log_dirs is interpreted as log.dirs",
@@ -589,7 +612,8 @@ mod tests {
         assert_eq!(base("listener.name.a.max.connections"), "max.connections");
         assert_eq!(base("listener.name.a.plain.sasl.jaas.config"), "sasl.jaas.config");
         assert_eq!(base("listener.name.a.sasl.jaas.config"), "sasl.jaas.config");
-        let warnings = from_text("listener.name.a.max.conections=5").unwrap().warnings;
+        let warnings =
+            warning::lines(&from_text("listener.name.a.max.conections=5").unwrap().warnings);
         assert!(warnings[0].ends_with("did you mean …max.connections?"), "{warnings:?}");
         let wrong = from_text("listener.name.a.max.connections=x").unwrap_err().to_string();
         assert!(wrong.contains("listener.name.a.max.connections=x"), "{wrong}");

@@ -39,6 +39,22 @@ pub(super) fn read(text: &str) -> Result<Vec<Entry>, BadLine> {
     logical_lines(text).iter().map(|(line, logical)| entry(*line, logical)).collect()
 }
 
+/// The entry of `key` in a file with Java's syntax. Its value may not be valid text, and neither
+/// need those of other keys be.
+///
+/// # Errors
+/// A line has NUL bytes or a malformed escape, so that it could be the entry.
+pub fn find(text: &str, key: &str) -> Result<Option<Entry>, BadLine> {
+    let mut found = None;
+    for (line, logical) in logical_lines(text) {
+        if logical.contains('\0') {
+            return Err(BadLine::new(line, &logical, text::HAS_NUL));
+        }
+        found = Some(entry(line, &logical)?).filter(|entry| entry.key == key).or(found);
+    }
+    Ok(found)
+}
+
 /// Reads a whole file with exactly Java's syntax. A key that is set twice yields two entries; the
 /// later one applies.
 ///
@@ -173,6 +189,15 @@ mod tests {
 
     fn pairs(text: &str) -> Vec<(String, String, usize)> {
         parse(text).unwrap().into_iter().map(|e| (e.key, e.value, e.line)).collect()
+    }
+
+    #[test]
+    fn a_key_is_found_beside_values_in_other_encodings() {
+        let file = decode(b"a=1\nb=Z\xfcrich\na=2\n");
+        assert_eq!(find(&file, "a").unwrap().unwrap().value, "2");
+        assert!(!text::is_valid(&find(&file, "b").unwrap().unwrap().value));
+        assert_eq!(find(&file, "c").unwrap(), None);
+        assert_eq!(find("c=1\na\0=\0", "c").unwrap_err().line, 2);
     }
 
     #[test]

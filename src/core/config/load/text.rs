@@ -8,7 +8,7 @@ pub const NOT_TEXT: &str = "is not valid UTF-8: save the file as UTF-8, not as L
                             another code page";
 
 /// The error and the fix for NUL bytes.
-pub(crate) const HAS_NUL: &str = "contains NUL bytes: the file is corrupt, or it is UTF-32 or UTF-16 \
+pub const HAS_NUL: &str = "contains NUL bytes: the file is corrupt, or it is UTF-32 or UTF-16 \
                            without a byte-order mark; restore it, or save the file as UTF-8";
 
 /// Decodes a file whose comments may be in any encoding. Invalid bytes become U+FFFD, so its parser

@@ -244,7 +244,6 @@ impl LogDir {
         }
         Ok(())
     }
-
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use crate::base::ports::Fs;
+use crate::{base::ports::Fs, config::load::text};
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// Also ends a cycle of `include` lines.
@@ -30,7 +30,7 @@ impl Krb5Conf {
         }
         let content = fs.read(path, FILE_BYTES_MAX).map_err(|e| failed(e.to_string()))?;
         let mut scope = Vec::new();
-        for (number, line) in (1..).zip(String::from_utf8_lossy(&content).lines()) {
+        for (number, line) in (1..).zip(text::decode(content).lines()) {
             match line.trim().split_once(char::is_whitespace) {
                 Some(("include", file)) => self.load(Path::new(file.trim()), fs),
                 Some(("includedir", directory)) => self.load_all(Path::new(directory.trim()), fs),
@@ -64,6 +64,8 @@ impl Krb5Conf {
             *scope = vec![section.trim().to_owned()];
         } else if line.is_empty() || line.starts_with(['#', ';']) || scope.is_empty() {
             // Text before the first section is a comment, too.
+        } else if !text::is_valid(line) {
+            return Err(text::NOT_TEXT.to_owned());
         } else if line.starts_with('}') && scope.len() > 1 {
             scope.pop();
         } else if line != "{" {

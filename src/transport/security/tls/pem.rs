@@ -1,5 +1,5 @@
 //! PEM as people save it: whatever ends the lines, with text around the blocks, indented, or all in one
-//! line of a configuration. Uses nothing.
+//! line of a configuration.
 
 use base64::{
     Engine as _,
@@ -38,6 +38,11 @@ pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
 
 /// The blocks of `text` whose label `is_wanted`, in their order.
 pub(super) fn blocks_of(text: &str, is_wanted: fn(&str) -> bool) -> Result<Vec<Block<'_>>, String> {
+    // A block that was appended in UTF-16 would pass as text around the others.
+    if text.contains('\0') {
+        return Err(crate::config::load::text::HAS_NUL.to_owned());
+    }
+
     let (mut out, mut rest) = (Vec::new(), text);
     while let Some((_, block)) = rest.split_once(BEGIN) {
         let (label, block) = block.split_once(DASHES).unwrap_or((block, ""));
@@ -73,6 +78,13 @@ fn decode(label: &str, body: &str) -> Result<Vec<u8>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_block_that_was_appended_in_utf_16_is_not_skipped() {
+        let plain = "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n";
+        let appended: String = plain.chars().flat_map(|c| [c, '\0']).collect();
+        assert!(blocks(&format!("{plain}{appended}")).unwrap_err().contains("NUL bytes"));
+    }
 
     #[test]
     fn blocks_are_found_however_they_were_saved() {

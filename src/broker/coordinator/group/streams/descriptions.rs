@@ -4,6 +4,7 @@
 //! coordinator begins without it, and requests it again. Synchronous.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{
     calls::{DescribeTopologyCall, StreamsHeartbeatCall},
@@ -11,7 +12,7 @@ use super::{
     topology::Topology,
 };
 use crate::{
-    base::{ErrorCode, Mono},
+    base::{Backoff, ErrorCode, Mono},
     coordinator::{
         group::{
             calls::Reply,
@@ -26,8 +27,8 @@ use crate::{
 
 /// The backoff after a request without a response, in milliseconds; it doubles each time
 /// (`StreamsGroupTopologyDescriptionBackoff`).
-const PAUSE_MS: i64 = 30_000;
-const PAUSE_MAX_MS: i64 = 3_600_000;
+const PAUSE: Duration = Duration::from_secs(30);
+const PAUSE_MAX: Duration = Duration::from_hours(1);
 
 /// The description of a group's topology, or when to request it. Each belongs to one topology
 /// epoch.
@@ -40,7 +41,8 @@ pub(super) struct Description {
 #[derive(Debug, Clone, Copy)]
 struct PendingRequest {
     epoch: i32,
-    pause_ms: i64,
+    /// Requests for this epoch before this one.
+    earlier: u32,
     again_at: Mono,
 }
 
@@ -56,9 +58,9 @@ impl Description {
         if self.of(epoch).is_some() || requested.is_some_and(|requested| now < requested.again_at) {
             return false;
         }
-        let pause_ms =
-            requested.map_or(PAUSE_MS, |a| a.pause_ms.saturating_mul(2).min(PAUSE_MAX_MS));
-        self.pending = Some(PendingRequest { epoch, pause_ms, again_at: now.after_ms(pause_ms) });
+        let earlier = requested.map_or(0, |requested| requested.earlier.saturating_add(1));
+        let again_at = now.after(Backoff::new(PAUSE, PAUSE_MAX).delay_after(earlier));
+        self.pending = Some(PendingRequest { epoch, earlier, again_at });
         true
     }
 }

@@ -574,7 +574,6 @@ impl Leader {
         self.remotes.iter().any(lags)
     }
 
-
     /// Whether somebody looks again when time has passed.
     #[must_use]
     pub fn is_watched(&self) -> bool {

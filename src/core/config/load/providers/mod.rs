@@ -103,7 +103,8 @@ impl Declared {
             ..Sources::default()
         };
         let providers = Providers::new(&keys, &sources).ok()?;
-        Some(providers.resolve(value).ok()?.value.trim_matches(|c| c <= ' ').to_owned())
+        let value = providers.resolve(value).ok()?.value;
+        text::is_valid(&value).then(|| value.trim_matches(|c| c <= ' ').to_owned())
     }
 }
 
@@ -244,9 +245,14 @@ impl<'a> Providers<'a> {
                 let Some(file) = self.real(Path::new(path), allowed.as_deref()) else {
                     return Ok(None);
                 };
-                let entries = properties::strict(&text::decode(self.read(&file)?));
-                let entries = entries.map_err(|e| format!("{}: {e}", file.display()))?;
-                Ok(entries.into_iter().rev().find(|e| e.key == key).map(|e| e.value))
+                let entry = properties::find(&text::decode(self.read(&file)?), key);
+                match entry.map_err(|e| format!("{}: {e}", file.display()))? {
+                    Some(entry) if !text::is_valid(&entry.value) => {
+                        let (file, line) = (file.display(), entry.line);
+                        Err(format!("{file}: line {line}: {key} {}", text::NOT_TEXT))
+                    }
+                    entry => Ok(entry.map(|entry| entry.value)),
+                }
             }
             Kind::Directory(allowed) => {
                 let is_name = !key.contains('/') && !matches!(key, "" | "." | "..");
