@@ -81,7 +81,7 @@ const CRATES: [&str; 6] =
 const SCHED_CRATE: &str = "vltava_sched";
 
 /// `target` without the crate that the module is built in: `vltava::log::…`.
-fn by_room(target: &str) -> Cow<'_, str> {
+fn by_module(target: &str) -> Cow<'_, str> {
     match target.split_once("::") {
         Some((name, rest)) if name != "vltava" && CRATES.contains(&name) => {
             Cow::Owned(format!("vltava::{rest}"))
@@ -127,7 +127,7 @@ impl State {
 }
 
 fn level_in(levels: &Levels, target: &str) -> LevelFilter {
-    let target = by_room(target);
+    let target = by_module(target);
     let fits = levels.iter().filter(|(start, _)| target.starts_with(start.as_str()));
     fits.max_by_key(|(start, _)| start.len()).map_or(LevelFilter::OFF, |(_, level)| *level)
 }
@@ -138,7 +138,9 @@ fn filter(levels: Levels) -> Targets {
         Some(("vltava", module)) if module.split("::").next() == Some("sched") => {
             vec![(module.replacen("sched", SCHED_CRATE, 1), level)]
         }
-        Some(("vltava", room)) => CRATES.map(|name| (format!("{name}::{room}"), level)).to_vec(),
+        Some(("vltava", module)) => {
+            CRATES.map(|name| (format!("{name}::{module}"), level)).to_vec()
+        }
         _ => vec![(target, level)],
     });
     Targets::new().with_default(rest).with_targets(targets.filter(|(t, _)| !t.is_empty()))
@@ -215,18 +217,20 @@ fn levels(text: &str) -> Result<Levels, String> {
         (AUDIT.to_owned(), LevelFilter::INFO),
     ]);
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
-        let (room, level) = part.split_once('=').map_or((None, part), |(r, l)| (Some(r), l));
+        let (module, level) = part.split_once('=').map_or((None, part), |(r, l)| (Some(r), l));
         let level: LevelFilter = level.trim().parse().map_err(|_| {
             format!("\"{level}\" is not one of error, warn, info, debug, trace, off")
         })?;
-        match room.map(str::trim) {
+        match module.map(str::trim) {
             None => _ = out.insert("vltava".to_owned(), level),
-            Some(room) if room.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c)) => {
-                let room = room.to_ascii_lowercase();
-                out.insert(format!("vltava::{room}"), level);
-                out.insert(room, level);
+            Some(module)
+                if module.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c)) =>
+            {
+                let module = module.to_ascii_lowercase();
+                out.insert(format!("vltava::{module}"), level);
+                out.insert(module, level);
             }
-            Some(room) => return Err(format!("\"{room}\" is not a module name")),
+            Some(module) => return Err(format!("\"{module}\" is not a module name")),
         }
     }
     Ok(out)
@@ -459,7 +463,7 @@ where
         self.0.format_event(ctx, Writer::new(&mut text), event)?;
         let target = event.metadata().target();
         // Quotes in a message are escaped, so that this can be nothing else.
-        let (is, named) = (format!("\"target\":\"{target}\""), by_room(target));
+        let (is, named) = (format!("\"target\":\"{target}\""), by_module(target));
         out.write_str(&text.replacen(&is, &format!("\"target\":\"{named}\""), 1))
     }
 }
@@ -467,7 +471,7 @@ where
 /// One line; line breaks in the message, which may come from a client, cannot begin another.
 fn line(now: Civil, level: Level, text: &str, target: &str) -> String {
     let text = text.replace('\r', "\\r").replace('\n', "\\n");
-    let target = by_room(target);
+    let target = by_module(target);
     let target = target.strip_prefix("vltava::").unwrap_or(&target);
     format!("[{now}] {level} {text} ({target})")
 }
@@ -487,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_go_by_room() {
+    fn levels_go_by_module() {
         let level = |text: &str, target: &str| level_in(&levels(text).unwrap(), target);
         assert_eq!(level("info", "vltava::log::log"), LevelFilter::INFO);
         assert_eq!(level("info", "hyper::client"), LevelFilter::WARN);

@@ -10,13 +10,12 @@
 //! controller names (`quorum/lineage`). `recover/survey` describes each stopped node.
 //! `recover/outcome` is a function of the surveys, so the controllers need not talk: each installs
 //! the same checkpoint (`recover/install`), with the next generation and without any partition
-//! leader. `recover/fates` decides between old metadata and the disks on each topic's name and
+//! leader. `recover/topic_outcomes` decides between old metadata and the disks on each topic's name and
 //! existence. `recover/mirror` drops a mirror that the disks show has ended. The checkpoint turns
 //! on the deletion hold (`metadata/hold`).
 
 mod bucket;
 mod confirm;
-mod fates;
 mod install;
 mod liveness;
 mod mirror;
@@ -25,6 +24,7 @@ mod outcome;
 mod outcome_test;
 mod replicas;
 mod survey;
+mod topic_outcomes;
 mod topics;
 mod verify;
 mod writers;

@@ -8,11 +8,11 @@ use std::{
 };
 
 use super::{
-    fates::{self, Known, TopicOutcome},
     outcome::{Gaps, derived_id},
     replicas::Replica,
     some,
     survey::Survey,
+    topic_outcomes::{self, Known, TopicOutcome},
 };
 use crate::{
     base::{NodeId, Offset, PartitionId, Uuid},
@@ -72,7 +72,7 @@ pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<T
     }
     let (out, waiting, at_risk) = Default::default();
     let mut recovery = Recovery { image, surveys, gaps, out, waiting, at_risk };
-    for (id, fate) in fates::decide(image, surveys, &on_disk)? {
+    for (id, fate) in topic_outcomes::decide(image, surveys, &on_disk)? {
         let holders = on_disk.remove(&id).unwrap_or_default();
         match fate {
             TopicOutcome::Live { name, wanted } => recovery.keep_live(id, &name, &wanted, &holders),

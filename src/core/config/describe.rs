@@ -89,7 +89,7 @@ pub fn describe_broker(layers: &Layers) -> Vec<ConfigEntry> {
     let mut names: BTreeSet<&str> =
         keys::server_keys().filter(|key| key.is_listed()).map(|key| key.name).collect();
     names.extend(layers.fixed.iter().map(|(name, _)| name));
-    names.extend(layers.fixed.echoes().names());
+    names.extend(layers.fixed.unknown_keys().names());
     names.extend(layers.dynamic_default.keys().map(String::as_str));
     names.extend(layers.dynamic_broker.keys().map(String::as_str));
     names.into_iter().map(|name| broker_entry(name, layers)).collect()
@@ -168,7 +168,12 @@ pub(super) fn layered(name: &str, layers: &Layers) -> Vec<Synonym> {
     add(ConfigSource::DynamicBroker, &|n| dynamic(&layers.dynamic_broker, n));
     add(ConfigSource::DynamicDefaultBroker, &|n| dynamic(&layers.dynamic_default, n));
     add(ConfigSource::StaticBroker, &|n| {
-        layers.fixed.get(n).map(|s| &s.value).or_else(|| layers.fixed.echoes().get(n)).cloned()
+        layers
+            .fixed
+            .get(n)
+            .map(|s| &s.value)
+            .or_else(|| layers.fixed.unknown_keys().get(n))
+            .cloned()
     });
     add(ConfigSource::Default, &|n| {
         let value = Value::default_of(keys::server_key(n)?)?;

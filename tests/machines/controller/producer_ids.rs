@@ -2,7 +2,7 @@
 
 use vltava_app::{
     base::NodeId,
-    metadata::{Position, Record, features},
+    metadata::{Position, Record, VersionRange, features},
 };
 
 use super::world::World;
@@ -31,4 +31,26 @@ fn exhausted_producer_ids_restart_once_all_nodes_are_upgraded() {
         assert_eq!(world.image().next_producer_id(), (1 << 61) + used, "{}", world.out);
     }
     assert_eq!(world.image().features().level(features::RECORDS_VERSION), 2);
+}
+
+#[test]
+fn a_fenced_broker_of_an_older_release_does_not_block_a_records_level() {
+    let mut world = World::new();
+    world.run("activate");
+    world.run("register 1");
+    let registered = world.image().to_records().find(|r| matches!(r, Record::RegisterBroker(_)));
+    let Some(Record::RegisterBroker(mut broker)) = registered else { panic!("{}", world.out) };
+    let older = |name| if name == features::RECORDS_VERSION { 1 } else { i16::MAX };
+    broker.features = features::supported()
+        .map(|(name, range)| {
+            (name.into(), VersionRange { max: range.max.min(older(name)), ..range })
+        })
+        .collect();
+    broker.fenced = true;
+    load(&mut world, Record::RegisterBroker(broker));
+    load(&mut world, Record::ProducerIds { broker: NodeId(-1), epoch: -1, next: i64::MAX });
+
+    world.run("ids 1");
+
+    assert_eq!(world.image().features().level(features::RECORDS_VERSION), 2, "{}", world.out);
 }

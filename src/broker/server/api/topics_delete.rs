@@ -31,7 +31,7 @@ pub(crate) async fn delete_topics(
     let (image, behind) = image_with(node, &entries, timeout_ms).await;
     let by_id: BTreeSet<Uuid> =
         entries.iter().filter(|(name, _)| name.is_none()).map(|(_, id)| *id).collect();
-    let (found, mut responses) = meant(image.topics(), entries, behind.as_ref());
+    let (found, mut responses) = resolve_targets(image.topics(), entries, behind.as_ref());
     // Only now is it known which topics those are.
     let (mut found, denied): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|(id, name)| !by_id.contains(id) || caller.may_delete(name));
@@ -72,7 +72,7 @@ fn named(request: DeleteTopicsRequest) -> Vec<Entry> {
 /// The topics to delete, and the results for rejected entries. A topic that is named
 /// twice, be it by name, by id or by both, is not deleted at all. `behind`: why the image may not be
 /// the newest; then nobody can say that a topic is unknown.
-fn meant(
+fn resolve_targets(
     topics: &Topics,
     entries: Vec<Entry>,
     behind: Option<&Failure>,
@@ -229,7 +229,7 @@ mod tests {
     fn sorted(entries: &[(Option<&str>, u8)]) -> (Vec<String>, Vec<String>) {
         let image = image(&[("a", 1), ("b", 2), ("c", 3)]);
         let entries = entries.iter().map(|(n, id)| (n.map(str::to_owned), Uuid([*id; 16])));
-        let (found, refused) = meant(image.topics(), entries.collect(), None);
+        let (found, refused) = resolve_targets(image.topics(), entries.collect(), None);
         let refused = refused.iter().map(|r| {
             format!("{}/{}: {:?}", r.name.as_deref().unwrap_or("-"), r.topic_id.0[0], r.error_code)
         });
@@ -251,7 +251,7 @@ mod tests {
         let image = image(&[("a", 1)]);
         let entries = ["a", "x"].map(|n| (Some(n.to_owned()), Uuid::ZERO)).to_vec();
         let behind = Failure::new(ErrorCode::RequestTimedOut, "no controller answers");
-        let (found, refused) = meant(image.topics(), entries, Some(&behind));
+        let (found, refused) = resolve_targets(image.topics(), entries, Some(&behind));
         assert_eq!(found.into_values().collect::<Vec<_>>(), ["a"]);
         assert_eq!(refused[0].error_code, ErrorCode::RequestTimedOut);
     }

@@ -1,13 +1,13 @@
 //! What sources give a configuration, key by key, as it was meant: names in capitals, values with
 //! quotation marks, placeholders. Servers' and clients' files are read alike. Uses `container`,
-//! `environment`, `ignored`, `load`, `meant`, `properties`, `providers`.
+//! `environment`, `ignored`, `load`, `corrections`, `properties`, `providers`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    Origin, Problem, Sources, container, environment, key_of,
-    meant::{is_text, meant},
-    properties,
+    Origin, Problem, Sources, container,
+    corrections::{correct, is_text},
+    environment, key_of, properties,
     providers::{BadProvider, Providers},
     text,
     typed::unquoted,
@@ -41,7 +41,7 @@ pub fn client_properties(
     let mut reader = Reader::default();
     let given = reader.file(sources.path, sources.text);
     let given = reader.checked(given);
-    let given: Vec<Given> = given.into_iter().filter_map(|g| reader.meant(g)).collect();
+    let given: Vec<Given> = given.into_iter().filter_map(|g| reader.correct(g)).collect();
     let mut out = BTreeMap::new();
     match Providers::new(&by_name(&given), sources) {
         Ok(providers) => {
@@ -101,7 +101,7 @@ impl Reader {
         let given = self.checked(given);
         // Keys of other programs have values by their own rules.
         let ours = |g: &Given| key_of(&spelled(&g.name)).is_some();
-        given.into_iter().filter_map(|g| if ours(&g) { self.meant(g) } else { Some(g) }).collect()
+        given.into_iter().filter_map(|g| if ours(&g) { self.correct(g) } else { Some(g) }).collect()
     }
 
     pub(super) fn bad_providers(&mut self, bad: Vec<BadProvider>, given: &[Given]) {
@@ -189,24 +189,24 @@ impl Reader {
     }
 
     /// The key and the value that were plainly meant, with a warning where others were written.
-    fn meant(&mut self, given: Given) -> Option<Given> {
+    fn correct(&mut self, given: Given) -> Option<Given> {
         let Given { name: typed, value: raw, origin } = given;
         // "Listeners:" over some lines is a heading.
         let name = if raw.trim().is_empty() { typed.clone() } else { spelled(&typed) };
         if name != typed {
             self.warn(&name, &origin, &format!("{typed} is interpreted as {name}"));
         }
-        match meant(&name, &raw) {
-            Ok(meant) => {
-                if !meant.why.is_empty() {
-                    let why = meant.why.join("; ");
+        match correct(&name, &raw) {
+            Ok(corrected) => {
+                if !corrected.why.is_empty() {
+                    let why = corrected.why.join("; ");
                     // What nobody here knows may be a secret.
                     let value =
-                        key_of(&name).map(|_| format!(" is interpreted as {}", meant.value));
+                        key_of(&name).map(|_| format!(" is interpreted as {}", corrected.value));
                     let value = value.unwrap_or_default();
                     self.warn(&name, &origin, &format!("{name}{value}: {why}"));
                 }
-                Some(Given { name, value: meant.value, origin })
+                Some(Given { name, value: corrected.value, origin })
             }
             Err(rule) => {
                 let is_public = key_of(&name).is_some() || name.ends_with(".location");

@@ -8,26 +8,26 @@ mod bitnami;
 pub mod container;
 #[cfg(test)]
 mod container_test;
+mod corrections;
 mod dialects;
-mod echoes;
 mod environment;
 pub mod given;
 pub mod java;
-mod meant;
 pub mod properties;
 mod providers;
 pub mod text;
 pub(super) mod typed;
 mod unenforced;
+mod unknown_keys;
 pub mod warning;
 mod zookeeper;
 
 use container::Container;
-use echoes::UnknownKeys;
 use given::{Given, Reader};
 pub use providers::kubernetes;
 use providers::{Declared, Providers};
 pub use unenforced::is_custom_class;
+use unknown_keys::UnknownKeys;
 use warning::Warning;
 
 use super::{
@@ -145,7 +145,7 @@ impl Settings {
     }
 
     /// The keys that were given, but are not in the table.
-    pub(super) const fn echoes(&self) -> &UnknownKeys {
+    pub(super) const fn unknown_keys(&self) -> &UnknownKeys {
         &self.2
     }
 
@@ -246,7 +246,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
     let migration = sources.files.and_then(|files| zookeeper::migration(&known, files));
     loader.reader.problems.extend(migration.map(Problem::of_all));
     loader.reader.problems.extend(unenforced::problems(&known, sources));
-    loader.echoes = UnknownKeys::of(&known);
+    loader.unknown_keys = UnknownKeys::of(&known);
     loader.providers = Declared::new(&known, sources);
     match Providers::new(&known, sources) {
         Ok(providers) => given.into_iter().for_each(|g| loader.accept(g, &providers)),
@@ -309,7 +309,7 @@ struct Loader {
     reader: Reader,
     settings: BTreeMap<String, Setting>,
     providers: Declared,
-    echoes: UnknownKeys,
+    unknown_keys: UnknownKeys,
     /// Keys without a meaning here, with the line that says so.
     ignored: BTreeMap<String, Warning>,
 }
@@ -344,7 +344,7 @@ impl Loader {
                 &format!("{name} has duplicate entries; using {list}"),
             );
         }
-        let comment = meant::kept_comment(&name, &typed);
+        let comment = corrections::kept_comment(&name, &typed);
         self.reader.warnings.extend(comment.map(|text| Warning::about(&name, &origin, &text)));
         let other = self.settings.get(&name).filter(|before| before.value != value);
         if let (Some(_), Origin::File { .. }) = (other, &origin) {
@@ -432,7 +432,7 @@ impl Loader {
             }
         }
         Ok(Loaded {
-            settings: Settings(self.settings, self.providers, self.echoes),
+            settings: Settings(self.settings, self.providers, self.unknown_keys),
             warnings: self.reader.warnings,
         })
     }

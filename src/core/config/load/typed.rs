@@ -56,7 +56,7 @@ pub(super) const fn is_wide(c: char) -> bool {
     matches!(c, '！'..='～' | '\u{2010}'..='\u{2015}' | '\u{2212}' | '、')
 }
 
-/// Checks all lines but the comments. What is inside a value is left to `meant`.
+/// Checks all lines but the comments. What is inside a value is left to `corrections`.
 ///
 /// # Errors
 /// The first line that would be misread.

@@ -72,7 +72,7 @@ fn without_comment(value: &str, shape: Shape) -> &str {
 ///
 /// # Errors
 /// The rule that the value breaks, with what helps.
-pub(super) fn meant(name: &str, raw: &str) -> Result<CorrectedValue, String> {
+pub(super) fn correct(name: &str, raw: &str) -> Result<CorrectedValue, String> {
     let shape = shape(name);
     let (typed, mut why) = (trim(raw), Vec::new());
     if shape == Shape::Literal {
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     fn value(name: &str, raw: &str) -> String {
-        meant(name, raw).unwrap().value
+        correct(name, raw).unwrap().value
     }
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
             ),
             ("broker.rack", "\"r 1\"", "r 1"),
         ] {
-            let actual = meant(name, raw).unwrap();
+            let actual = correct(name, raw).unwrap();
             assert_eq!(actual.value, plain, "{name}={raw}");
             assert!(!actual.why.is_empty(), "{name}={raw}");
         }
@@ -230,7 +230,7 @@ mod tests {
             ("client.id", "bob's"),
         ] {
             let literal = CorrectedValue { value: raw.to_owned(), why: Vec::new() };
-            assert_eq!(meant(name, raw), Ok(literal), "{name}={raw}");
+            assert_eq!(correct(name, raw), Ok(literal), "{name}={raw}");
         }
         assert_eq!(value("num.partitions", " 3\u{1a} "), "3");
     }
@@ -246,7 +246,7 @@ mod tests {
             ("log.retention.ms", "–1", WIDE),
             ("listeners", "PLAINTEXT：//:9092", WIDE),
         ] {
-            assert_eq!(meant(name, raw), Err(rule.to_owned()), "{name}={raw}");
+            assert_eq!(correct(name, raw), Err(rule.to_owned()), "{name}={raw}");
         }
     }
 
@@ -262,7 +262,7 @@ mod tests {
             ("file:///data", "not a URL"),
             ("\"/data", "unmatched quotation mark"),
         ] {
-            let actual = meant("log.dirs", raw).unwrap_err();
+            let actual = correct("log.dirs", raw).unwrap_err();
             assert!(actual.contains(rule), "{raw}: {actual}");
         }
     }

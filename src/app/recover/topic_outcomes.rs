@@ -139,7 +139,7 @@ pub(super) fn decide(
     on_disk: &BTreeMap<Uuid, Holders<'_>>,
 ) -> Result<BTreeMap<Uuid, TopicOutcome>, String> {
     let older = older_images(image, surveys)?;
-    let mut fates: BTreeMap<_, _> =
+    let mut outcomes: BTreeMap<_, _> =
         image.topics().iter().map(|topic| (topic.id, TopicOutcome::live(&topic.name))).collect();
     // The directories of the topics that want a name which the metadata does not give them.
     let mut claims = BTreeMap::new();
@@ -158,7 +158,7 @@ pub(super) fn decide(
         {
             claims.insert(*id, (Arc::clone(name), current));
         }
-        fates.insert(*id, fate);
+        outcomes.insert(*id, fate);
     }
     for (name, directories) in claims.values() {
         let Some(owner) = image.topics().id_of(name).filter(|id| !claims.contains_key(id)) else {
@@ -170,21 +170,21 @@ pub(super) fn decide(
                 directories.iter().any(|(node, r)| known.is_in_sync(*node, r) == Some(true))
             });
         if is_newer {
-            fates.insert(owner, TopicOutcome::Deleted { name: Arc::clone(name) });
+            outcomes.insert(owner, TopicOutcome::Deleted { name: Arc::clone(name) });
         }
     }
     let name_of = |fate: &TopicOutcome| match fate {
         TopicOutcome::Live { name, .. } => Some(Arc::clone(name)),
         TopicOutcome::Deleted { .. } => None,
     };
-    let unchanged = fates.iter().filter(|(id, _)| !claims.contains_key(*id));
+    let unchanged = outcomes.iter().filter(|(id, _)| !claims.contains_key(*id));
     let mut taken: BTreeSet<_> = unchanged.filter_map(|(_, fate)| name_of(fate)).collect();
     for (id, (wanted, _)) in claims {
         let stem: String = wanted.chars().take(NAME_CHARS_MAX).collect();
         let others = (1..).map(|n| Arc::from(format!("{stem}-recovered-{n}")));
         let mut names = std::iter::once(Arc::clone(&wanted)).chain(others);
         let name = names.find(|name| taken.insert(Arc::clone(name))).unwrap_or_default();
-        fates.insert(id, TopicOutcome::Live { name, wanted });
+        outcomes.insert(id, TopicOutcome::Live { name, wanted });
     }
-    Ok(fates)
+    Ok(outcomes)
 }
