@@ -78,7 +78,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/app/takeover/tiered.rs:save_tiered_epochs", "a start marker"),
     ("src/app/takeover/tiered.rs:replace_kafka_lists", "Kafka's list of remote segments, rebuilt"),
     ("src/app/cli/init/mod.rs:put", "a new config file"),
-    ("src/tools/profile.rs:run", "a client profile"),
+    ("src/tools/profile.rs:carry_out", "a client profile"),
     ("src/app/cli/dev/directory.rs:remove", "the temporary directory of `vltava dev`"),
 ];
 

@@ -200,8 +200,8 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
-        "tests/nodes/tiered/backup.rs",
-        "a_backup_outlives_its_switch_repairs_itself_and_can_become_the_remote_tier",
+        "tests/nodes/tiered/points/upgrade.rs",
+        "a_cluster_with_only_tiered_topics_begins_its_backup_with_points",
         &["vltava.remote.storage.backup.age.ms"],
     ),
     (

@@ -75,7 +75,8 @@ pub enum LogError {
     },
     /// `OUT_OF_ORDER_SEQUENCE_NUMBER`: a batch is missing before this one.
     #[error(
-        "producer {producer_id}: out of order sequence number {actual} (last sequence number {last})"
+        "producer {producer_id}: out of order sequence number {actual} (last sequence number \
+         {last})"
     )]
     OutOfOrderSequence {
         /// The producer.

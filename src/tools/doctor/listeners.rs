@@ -228,8 +228,8 @@ impl ClientEndpoint {
             is_restricted |= why.as_ref().is_some_and(is_denied);
             if let Some(why) = why.filter(|why| !is_denied(why)) {
                 let what = format!(
-                    "{name}node {id} advertises {advertised}, but cannot be reached there from this \
-                     machine: {why}"
+                    "{name}node {id} advertises {advertised}, but cannot be reached there from \
+                     this machine: {why}"
                 );
                 failures.push((node, what, is_silence(&why)));
             } else {

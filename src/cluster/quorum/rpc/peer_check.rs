@@ -223,9 +223,9 @@ impl PeerCheck {
     /// Logs that `node` is too old for this cluster, and returns the same text for its log.
     pub(crate) fn reject_older(&self, node: &str) -> Status {
         self.refuse(format!(
-            "{node} is rejected: it runs a Vltava release older than 0.6.0, which cannot run beside \
-             the release of controller {}. Upgrade a running cluster through 0.6.0, or upgrade \
-             with all nodes stopped",
+            "{node} is rejected: it runs a Vltava release older than 0.6.0, which cannot run \
+             beside the release of controller {}. Upgrade a running cluster through 0.6.0, or \
+             upgrade with all nodes stopped",
             self.node_id
         ))
     }

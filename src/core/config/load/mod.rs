@@ -600,8 +600,8 @@ mod tests {
                  listener.name.inner_1.max.connections",
                 "server.properties:4: listener.name.inner_1.max.connections is interpreted as 5: \
                  a comment must be on its own line",
-                "server.properties:5: LISTENERS is ignored: no such configuration key",
-                "server.properties:1: [server] is ignored: no such configuration key",
+                "server.properties:5: the line is ignored: it is not of the form key=value",
+                "server.properties:1: the line is ignored: it is not of the form key=value",
             ]
         );
     }
