@@ -93,9 +93,6 @@ fn a_cluster_moves_to_points_by_itself_and_keeps_its_old_backup_until_one_is_com
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert!(old.iter().all(|path| path.exists()));
     assert!(verify(node, " --no-points").unwrap().contains("verified: 553 records"));
-    eventually("the operator must choose between the old backup and a newer point", || {
-        verify(node, "").is_err_and(|output| output.contains("no point is complete"))
-    });
 
     fs::remove_file(obstacle).unwrap();
     await_replaced(node);

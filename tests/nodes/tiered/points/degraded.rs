@@ -49,6 +49,26 @@ fn no_history_expires_while_a_restored_partition_is_in_no_later_point() {
 }
 
 #[test]
+fn a_restore_does_not_silently_prefer_an_older_backup_to_incomplete_points() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::with(&TWO, &bucket.settings());
+    let node = cluster.node(1);
+    node.make(&tiered(requests::place("t", &[&[1]]), &[]));
+    node.make(&requests::place("offline", &[&[2]]));
+    write(node, 0..100);
+    await_saved(node, "t-0", 90);
+
+    cluster.node_mut(2).stop();
+    let node = cluster.node(1);
+    node.alter((requests::BROKER, ""), &[("vltava.remote.storage.backup.age.ms", Some("400"))]);
+
+    eventually("the operator must choose", || {
+        plan(node).is_err_and(|output| output.contains("no point is complete"))
+    });
+    assert!(restore(node, "plan --no-points").unwrap().contains("t-0"));
+}
+
+#[test]
 fn a_point_without_acknowledged_records_below_min_isr_is_not_exact() {
     let bucket = Bucket::new();
     let mut cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS));
