@@ -131,6 +131,11 @@ fn a_file_means_the_same_however_it_was_saved_and_typed() {
     same("Notepad, Unicode big endian", utf16(&marked, u16::to_be_bytes), false);
     same("old Macintosh", plain.replace('\n', "\r").into_bytes(), false);
     same("DOS", format!("{windows}\u{1a}").into_bytes(), true);
+    same(
+        "Latin-1 in other comments",
+        [b"; J\xfcrgen\n//J\xfcrgen\n", plain.as_bytes()].concat(),
+        false,
+    );
     same("GBK in comments", [b"# \xca\xfd\xbe\xdd\n", plain.as_bytes()].concat(), false);
     let lines = |form: &dyn Fn(&str, &str) -> String| -> Vec<u8> {
         let line = |line: &str| match line.split_once('=') {

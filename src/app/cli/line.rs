@@ -7,7 +7,10 @@
 
 use std::{path::Path, process::ExitCode};
 
-use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _, error::ErrorKind};
+use clap::{
+    ArgMatches, Command, CommandFactory as _, FromArgMatches as _,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
 use vltava_tools::records::consume;
 
 use super::{
@@ -110,13 +113,31 @@ pub(super) fn parse(line: &[String]) -> Result<(Vltava, Vec<String>), ExitCode> 
             let root = tree.clone().override_help(help::overview(&tree));
             let words = help_as_option(line.get(1..).unwrap_or_default());
             let matches = root.try_get_matches_from(["vltava".to_owned()].into_iter().chain(words));
-            (matches.map_err(|error| report(&error))?, Vec::new())
+            (matches.map_err(|error| report(&with_best_suggestion(&tree, error)))?, Vec::new())
         }
     };
 
     args::apply_common(&matches);
     let command = Vltava::from_arg_matches(&matches).map_err(|error| report(&error))?;
     Ok((command, words))
+}
+
+/// clap lists every similar name, with the best last, and looks only at one level of the tree.
+fn with_best_suggestion(tree: &Command, mut error: clap::Error) -> clap::Error {
+    let Some(typed) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else {
+        return error;
+    };
+    let nested = tree::tools(tree).into_iter().find(|(_, tool)| tool.get_name() == typed);
+    let best = match (nested, error.get(ContextKind::SuggestedSubcommand)) {
+        (Some((path, _)), _) => Some(path.join(" ")),
+        (None, Some(ContextValue::Strings(similar))) => similar.last().cloned(),
+        _ => None,
+    };
+
+    if let Some(best) = best {
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(best));
+    }
+    error
 }
 
 fn report(error: &clap::Error) -> ExitCode {
@@ -194,6 +215,18 @@ mod tests {
             let found =
                 call.map(|call| format!("{} | {}", call.path.join(" "), call.words.join(" ")));
             assert_eq!(found.as_deref(), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_mistyped_command_gets_one_suggestion() {
+        let tree = Vltava::command();
+        for (typed, best) in
+            [("topcs", "topics"), ("start", "server start"), ("kafka-topics", "kafka-topics.sh")]
+        {
+            let error = tree.clone().try_get_matches_from(["vltava", typed]).unwrap_err();
+            let text = with_best_suggestion(&tree, error).to_string();
+            assert!(text.contains(&format!("a similar subcommand exists: '{best}'")), "{text}");
         }
     }
 

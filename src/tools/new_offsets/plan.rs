@@ -108,10 +108,12 @@ fn parse_row<'a>(
         _ => return None,
     };
 
+    // Quotes after a space are part of a CSV field, but no topic or number has any.
+    let [topic, partition, offset] = [topic, partition, offset].map(|c| c.trim().trim_matches('"'));
     // Data frames write whole numbers so.
     let [partition, offset] = [partition, offset].map(|n| n.strip_suffix(".0").unwrap_or(n));
-    let tp = TopicPartition::new(topic.trim(), parse_grouped(partition)?);
-    let is_named = !group.is_empty() && !topic.trim().is_empty();
+    let tp = TopicPartition::new(topic, parse_grouped(partition)?);
+    let is_named = !group.is_empty() && !topic.is_empty();
     is_named.then_some((group, tp, parse_grouped(offset)?))
 }
 
@@ -140,6 +142,7 @@ mod tests {
         let one = Plan::from([("g".to_owned(), offsets.clone())]);
         assert_eq!(text(&one, false), "t,0,5\nt,1,7\n");
         assert_eq!(parse(&text(&one, false), Some("g")).unwrap(), one);
+        assert_eq!(parse("\"t\", \"0\", \"5\"\nt, 1, 7", Some("g")).unwrap(), one);
         let odd =
             Plan::from([("a \"b\", c".to_owned(), offsets.clone()), ("g".to_owned(), offsets)]);
         assert!(text(&odd, true).starts_with("\"a \"\"b\"\", c\",t,0,5\n"));

@@ -10,7 +10,7 @@ use super::{
     environment, key_of, properties,
     providers::{BadProvider, Providers},
     text,
-    typed::unquoted,
+    typed::{is_foreign_comment, unquoted},
     warning::{self, Warning},
 };
 use crate::config::keys::ignored;
@@ -137,6 +137,9 @@ impl Reader {
             if let Some(inner) = unquoted(name).map(str::to_owned) {
                 self.warn(&inner, origin, "quotes around the key are ignored");
                 *name = inner;
+            }
+            if is_foreign_comment(name) && !(text::is_valid(name) && text::is_valid(value)) {
+                return false;
             }
             if text::is_valid(value) || is_text(&spelled(name), value) {
                 return true;

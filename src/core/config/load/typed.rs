@@ -84,13 +84,18 @@ pub(super) fn check(text: &str) -> Result<(), BadLine> {
     Ok(())
 }
 
+/// Whether `key` begins a comment of another syntax, which Java reads as an unknown key.
+pub(super) fn is_foreign_comment(key: &str) -> bool {
+    key.starts_with(['/', ';', '*'])
+}
+
 /// `key` is empty on a continuation line.
 fn broken_rule(key: &str, value: &str, next_line: &str) -> Option<&'static str> {
     let trimmed = value.trim_end_matches(BLANK);
     let is_continuation = !next_line.trim().is_empty() && !begins_a_setting(next_line);
     if key.contains('\0') || value.contains('\0') {
         Some(text::HAS_NUL)
-    } else if !text::is_valid(key) {
+    } else if !text::is_valid(key) && !is_foreign_comment(key) {
         Some(text::NOT_TEXT)
     } else if key.contains(is_odd_space)
         || value.starts_with(is_odd_space)
@@ -101,7 +106,7 @@ fn broken_rule(key: &str, value: &str, next_line: &str) -> Option<&'static str> 
         Some(WIDE)
     } else if trimmed != value && is_open(trimmed) && is_continuation {
         Some(SPACE_AFTER)
-    } else if key.starts_with(['/', ';', '*']) && (is_open(key) || is_open(value)) {
+    } else if is_foreign_comment(key) && (is_open(key) || is_open(value)) {
         Some(COMMENT)
     } else {
         is_windows_path(key, value).then_some(WINDOWS)
