@@ -85,7 +85,8 @@ fn text(error: impl ToString) -> String {
 
 fn no_points(tier: &Tier) -> String {
     format!(
-        "{} has no restore points: set {BACKUP_AGE}, and see `vltava backup status`",
+        "{} has no restore points: set {BACKUP_AGE}, and see `vltava backup status`. `vltava \
+         restore plan` shows a backup without points",
         tier.store.url("")
     )
 }

@@ -322,8 +322,9 @@ impl Service {
         let is_replaced = Backups::of(image.tiers()).is_active()
             || self.newest().is_some_and(|point| point.header.was_complete);
         if self.host.settings().is_on() && !is_replaced {
-            let problem = "until the first restore point is complete, a restore uses the old \
-                           backup, to which this version adds no records";
+            let problem = "until the first restore point is complete, no backup has all records: \
+                           the old one gets no new ones, and points lack offline partitions. Bring \
+                           all partitions online, and wait for the upload";
             status.problems.push(problem.to_owned());
         } else {
             let note =
