@@ -121,7 +121,7 @@ pub(crate) fn names_a_registry(file: &Path) -> bool {
 
 /// Also true for a file that cannot be read: a profile's address must not replace the file's.
 fn may_set(file: &Path, key: &str) -> bool {
-    let lacks_key = |text: String| properties::find(&text, key).is_ok_and(|found| found.is_none());
+    let lacks_key = |text: String| !crate::config::load::given::may_set(&text, key);
     // A pipe can be read only once.
     file.is_file() && !args::read_lossy(file, FILE_BYTES_MAX).is_ok_and(lacks_key)
 }
@@ -292,6 +292,9 @@ mod tests {
         for (bytes, expected) in [
             (&b"bootstrap.servers=staging:9092\nclient.id=a # f\xfcr\n"[..], true),
             (b"bootstrap.servers=staging:9092\nclient.id=C:\\users\n", true),
+            (b"BOOTSTRAP_SERVERS=staging:9092\n", true),
+            (b"\"Bootstrap.Servers\"=staging:9092\n", true),
+            (b"\xff\xfea\0\n\0bootstrap.servers=staging:9092\r\n", true),
             (b"client.id=a # f\xfcr\n", false),
         ] {
             std::fs::write(file.path(), bytes).unwrap();

@@ -127,7 +127,9 @@ fn with_best_suggestion(tree: &Command, mut error: clap::Error) -> clap::Error {
     let Some(typed) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else {
         return error;
     };
-    let nested = tree::tools(tree).into_iter().find(|(_, tool)| tool.get_name() == typed);
+    let script = format!("{}.sh", typed.trim_end_matches(".sh"));
+    let is_meant = |tool| args::script_name(tool) == Some(&script) || tool.get_name() == typed;
+    let nested = tree::tools(tree).into_iter().find(|(_, tool)| is_meant(*tool));
     let best = match (nested, error.get(ContextKind::SuggestedSubcommand)) {
         (Some((path, _)), _) => Some(path.join(" ")),
         (None, Some(ContextValue::Strings(similar))) => similar.last().cloned(),
@@ -221,9 +223,12 @@ mod tests {
     #[test]
     fn a_mistyped_command_gets_one_suggestion() {
         let tree = Vltava::command();
-        for (typed, best) in
-            [("topcs", "topics"), ("start", "server start"), ("kafka-topics", "kafka-topics.sh")]
-        {
+        for (typed, best) in [
+            ("topcs", "topics"),
+            ("start", "server start"),
+            ("kafka-topics", "topics"),
+            ("kafka-server-start.sh", "server start"),
+        ] {
             let error = tree.clone().try_get_matches_from(["vltava", typed]).unwrap_err();
             let text = with_best_suggestion(&tree, error).to_string();
             assert!(text.contains(&format!("a similar subcommand exists: '{best}'")), "{text}");

@@ -30,6 +30,17 @@ pub(super) fn by_name(given: &[Given]) -> BTreeMap<&str, &str> {
     given.iter().map(|g| (g.name.as_str(), g.value.as_str())).collect()
 }
 
+/// Whether a client's file sets `key`, in any spelling that [`client_properties`] corrects. Also
+/// true if the file cannot be read.
+#[must_use]
+pub fn may_set(text: &str, key: &str) -> bool {
+    let is_key = |entry: &properties::Entry| {
+        let name = unquoted(&entry.key).unwrap_or(&entry.key);
+        name.to_ascii_lowercase().replace('_', ".") == key
+    };
+    properties::read(text).map_or(true, |entries| entries.iter().any(is_key))
+}
+
 /// Reads the properties of a client (`--command-config`) as [`load`] reads a server's: keys and
 /// values, and what is worth a warning.
 ///

@@ -44,7 +44,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Entry>, BadLine> {
 ///
 /// # Errors
 /// A line has NUL bytes or a malformed escape, so that it could be the entry.
-pub fn find(text: &str, key: &str) -> Result<Option<Entry>, BadLine> {
+pub(super) fn find(text: &str, key: &str) -> Result<Option<Entry>, BadLine> {
     let mut found = None;
     for (line, logical) in logical_lines(text) {
         if logical.contains('\0') {

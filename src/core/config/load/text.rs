@@ -11,6 +11,24 @@ pub const NOT_TEXT: &str = "is not valid UTF-8: save the file as UTF-8, not as L
 pub const HAS_NUL: &str = "contains NUL bytes: the file is corrupt, or it is UTF-32 or UTF-16 \
                            without a byte-order mark; restore it, or save the file as UTF-8";
 
+/// The error and the fix for what [`has_appended_ascii`] finds.
+pub const MIXED: &str = "has text in another encoding after its UTF-16: save the file as UTF-8, \
+                         and append that text again";
+
+/// Whether `text` from a UTF-16 file has a run of ASCII with `marker` in it, as `>>` appends it.
+/// Each pair of its bytes is a valid character, so no decoder objects.
+#[must_use]
+pub fn has_appended_ascii(text: &str, marker: &str) -> bool {
+    let is_pair = |c: char| matches!(u32::from(c).to_be_bytes(), [0, 0, 9..0x80, 9..0x80]);
+    text.split(|c| !is_pair(c)).any(|run| {
+        [u16::to_le_bytes, u16::to_be_bytes].into_iter().any(|order| {
+            let bytes: Vec<u8> = run.encode_utf16().flat_map(order).collect();
+            // Shorter runs occur in Chinese.
+            bytes.len() >= 12 && bytes.windows(marker.len()).any(|part| part == marker.as_bytes())
+        })
+    })
+}
+
 /// Decodes a file whose comments may be in any encoding. Invalid bytes become U+FFFD, so its parser
 /// must check everything but the comments with [`is_valid`].
 #[must_use]
@@ -58,6 +76,15 @@ mod tests {
         ] {
             assert_eq!(decode_strict("f", &bytes).as_deref(), Ok(text));
             assert_eq!(decode(bytes), text);
+        }
+    }
+
+    #[test]
+    fn ascii_that_was_appended_to_utf_16_is_found() {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let file = utf16("\u{feff}# 默认的监听器配置和数据目录\n", order);
+            assert!(!has_appended_ascii(&decode(&file), "="));
+            assert!(has_appended_ascii(&decode([&file[..], b"super.users=a\n"].concat()), "="));
         }
     }
 

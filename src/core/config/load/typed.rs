@@ -95,6 +95,8 @@ fn broken_rule(key: &str, value: &str, next_line: &str) -> Option<&'static str> 
     let is_continuation = !next_line.trim().is_empty() && !begins_a_setting(next_line);
     if key.contains('\0') || value.contains('\0') {
         Some(text::HAS_NUL)
+    } else if text::has_appended_ascii(key, "=") {
+        Some(text::MIXED)
     } else if !text::is_valid(key) && !is_foreign_comment(key) {
         Some(text::NOT_TEXT)
     } else if key.contains(is_odd_space)

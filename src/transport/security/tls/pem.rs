@@ -7,6 +7,8 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 
+use crate::config::load::text;
+
 /// Padding that was lost on the way takes nothing away.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
@@ -38,9 +40,11 @@ pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
 
 /// The blocks of `text` whose label `is_wanted`, in their order.
 pub(super) fn blocks_of(text: &str, is_wanted: fn(&str) -> bool) -> Result<Vec<Block<'_>>, String> {
-    // A block that was appended in UTF-16 would pass as text around the others.
+    // A block that was appended in another encoding would pass as text around the others.
     if text.contains('\0') {
-        return Err(crate::config::load::text::HAS_NUL.to_owned());
+        return Err(text::HAS_NUL.to_owned());
+    } else if text::has_appended_ascii(text, DASHES) {
+        return Err(text::MIXED.to_owned());
     }
 
     let (mut out, mut rest) = (Vec::new(), text);
@@ -80,10 +84,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_that_was_appended_in_utf_16_is_not_skipped() {
+    fn a_block_that_was_appended_in_another_encoding_is_not_skipped() {
         let plain = "-----BEGIN CERTIFICATE-----\nAAEC\n-----END CERTIFICATE-----\n";
         let appended: String = plain.chars().flat_map(|c| [c, '\0']).collect();
         assert!(blocks(&format!("{plain}{appended}")).unwrap_err().contains("NUL bytes"));
+
+        let file = [b"\xff\xfe", appended.as_bytes(), plain.as_bytes()].concat();
+        assert_eq!(blocks(&text::decode(file)).unwrap_err(), text::MIXED);
     }
 
     #[test]
