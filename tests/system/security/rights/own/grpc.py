@@ -1,4 +1,5 @@
 """Every gRPC method of `proto/`, on each kind of controller listener."""
+import os
 import re
 import select
 import socket
@@ -112,8 +113,9 @@ def cases(node: SecuredNode) -> Results:
         for method, message in list_methods().items():
             yield f"{method}, {name}", caller.refusal or HANDLED, call(node, caller, method, message, "other")
         node.root(*create("doomed"))
-        # SubmitRequest { delete_topics { topic_ids } }
-        status = call(node, caller, "/vltava.controller.Controller/Submit", b"\x2a\x12\x0a\x10" + node.ids["doomed"])
+        # SubmitRequest { delete_topics { topic_ids }, request_id }
+        message = b"\x2a\x12\x0a\x10" + node.ids["doomed"] + b"\xa2\x06\x10" + os.urandom(16)
+        status = call(node, caller, "/vltava.controller.Controller/Submit", message)
         # The controller decides this, so the broker's metadata cannot be behind.
         was_deleted = node.root(*create("doomed"))["Topics"][0]["ErrorCode"] == 0
         yield f"deleting a topic, {name}", (caller.refusal or "0", not caller.refusal), (status, was_deleted)
