@@ -292,6 +292,9 @@ mod tests {
         for (bytes, expected) in [
             (&b"bootstrap.servers=staging:9092\nclient.id=a # f\xfcr\n"[..], true),
             (b"bootstrap.servers=staging:9092\nclient.id=C:\\users\n", true),
+            (b"bootstrap-servers=staging:9092\n", true),
+            (b"\xff\xfe#\0\r\nbootstrap.servers=staging:9092\r\n", true),
+            (b"\xff\xfe#\0\n\0\xfe\xff\0a\0=\0b", true),
             (b"BOOTSTRAP_SERVERS=staging:9092\n", true),
             (b"\"Bootstrap.Servers\"=staging:9092\n", true),
             (b"\xff\xfea\0\n\0bootstrap.servers=staging:9092\r\n", true),

@@ -118,8 +118,8 @@ impl World {
     pub fn take_classic_part(&mut self, client: usize, m: &mut ClassicMember) -> u64 {
         let pause = self.between(20 * MS, 120 * MS);
         if let Some((_, since, what)) = m.in_flight {
-            let patience = if what == What::Join { JOIN_TIMEOUT_US } else { WAIT_TIMEOUT_US };
-            if since + patience < self.now {
+            let timeout = if what == What::Join { JOIN_TIMEOUT_US } else { WAIT_TIMEOUT_US };
+            if since + timeout < self.now {
                 for connection in std::mem::take(&mut m.connections).into_values() {
                     self.break_connection(connection);
                 }

@@ -430,7 +430,7 @@ mod tests {
         let third = next_fetch(&mut plan, 6);
         assert_eq!(named(&third), (77, 2, vec![0, 1], vec![]));
         assert_eq!(plan.on_response(2, ErrorCode::None, 77), SessionOutcome::Taken);
-        assert_eq!(plan.requested(key(0), 2), None, "asked anew since");
+        assert_eq!(plan.requested(key(0), 2), None, "requested again since");
         assert_eq!(plan.requested(key(0), 3), Some(at(6)));
         plan.touch(key(0));
         assert!(!plan.may_send(1), "what moved waits for the answer that is on its way");

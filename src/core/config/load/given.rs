@@ -34,10 +34,8 @@ pub(super) fn by_name(given: &[Given]) -> BTreeMap<&str, &str> {
 /// true if the file cannot be read.
 #[must_use]
 pub fn may_set(text: &str, key: &str) -> bool {
-    let is_key = |entry: &properties::Entry| {
-        let name = unquoted(&entry.key).unwrap_or(&entry.key);
-        name.to_ascii_lowercase().replace('_', ".") == key
-    };
+    let is_key =
+        |entry: &properties::Entry| spelled(unquoted(&entry.key).unwrap_or(&entry.key)) == key;
     properties::read(text).map_or(true, |entries| entries.iter().any(is_key))
 }
 

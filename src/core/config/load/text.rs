@@ -11,9 +11,12 @@ pub const NOT_TEXT: &str = "is not valid UTF-8: save the file as UTF-8, not as L
 pub const HAS_NUL: &str = "contains NUL bytes: the file is corrupt, or it is UTF-32 or UTF-16 \
                            without a byte-order mark; restore it, or save the file as UTF-8";
 
-/// The error and the fix for what [`has_appended_ascii`] finds.
+/// The error and the fix for [`SWAPPED_MARK`], and for what [`has_appended_ascii`] finds.
 pub const MIXED: &str = "has text in another encoding after its UTF-16: save the file as UTF-8, \
                          and append that text again";
+
+/// What the byte-order mark of an appended file becomes if it has the other byte order.
+pub const SWAPPED_MARK: char = '\u{fffe}';
 
 /// Whether `text` from a UTF-16 file has a run of ASCII with `marker` in it, as `>>` appends it.
 /// Each pair of its bytes is a valid character, so no decoder objects.

@@ -66,6 +66,12 @@ pub(super) fn check(text: &str) -> Result<(), BadLine> {
     let mut lines = unix.split('\n').zip(1..).peekable();
     let (mut entry, mut is_continued) = ("", false);
     while let Some((line, number)) = lines.next() {
+        // Without a final newline in the UTF-16, appended lines become part of its last one.
+        let hides_lines = ["\n", "="].iter().all(|marker| text::has_appended_ascii(line, marker));
+        if hides_lines || line.contains(text::SWAPPED_MARK) {
+            return Err(BadLine { line: number, rule: text::MIXED.to_owned() });
+        }
+
         let line = line.trim_start_matches(BLANK);
         if !is_continued {
             if line.starts_with(['#', '!']) {

@@ -43,7 +43,7 @@ pub(super) fn blocks_of(text: &str, is_wanted: fn(&str) -> bool) -> Result<Vec<B
     // A block that was appended in another encoding would pass as text around the others.
     if text.contains('\0') {
         return Err(text::HAS_NUL.to_owned());
-    } else if text::has_appended_ascii(text, DASHES) {
+    } else if text.contains(text::SWAPPED_MARK) || text::has_appended_ascii(text, DASHES) {
         return Err(text::MIXED.to_owned());
     }
 
@@ -90,6 +90,9 @@ mod tests {
         assert!(blocks(&format!("{plain}{appended}")).unwrap_err().contains("NUL bytes"));
 
         let file = [b"\xff\xfe", appended.as_bytes(), plain.as_bytes()].concat();
+        assert_eq!(blocks(&text::decode(file)).unwrap_err(), text::MIXED);
+
+        let file = [b"\xff\xfe", appended.as_bytes(), b"\xfe\xff\0", appended.as_bytes()].concat();
         assert_eq!(blocks(&text::decode(file)).unwrap_err(), text::MIXED);
     }
 
