@@ -104,8 +104,9 @@ keys! {
     /// Maximum bytes retained per partition; -1 for no limit.
     "retention.bytes": long(-1).broker_key("log.retention.bytes") => retention_bytes: i64;
     /// Retention time in milliseconds; -1 for no limit. A segment's age is measured from its
-    /// largest timestamp or its last append, whichever is earlier. Kafka uses only the timestamp,
-    /// so a future timestamp retains a segment until then.
+    /// largest timestamp, or from its last append if that timestamp is in the future or below 10^11
+    /// (as one in seconds is). Either way it stays for 24 hours after its last append, or for this
+    /// time if that is shorter. Kafka uses only the timestamp.
     "retention.ms": long(604_800_000).min(-1).broker_key("log.retention.ms") => retention_ms: i64;
     /// Size, in bytes, at which a segment is rolled.
     "segment.bytes": int(1_073_741_824).min(1_048_576).broker_key("log.segment.bytes")

@@ -3,6 +3,12 @@
 //!
 //! Unlike Kafka, a timestamp in the future does not keep a segment for ever: such a segment is as
 //! old as its last append or its newest record that is not in the future, whichever is later.
+//!
+//! Nor does an old timestamp make a fresh record expire: a segment stays for a day after its last
+//! append, or for the retention time if that is shorter. After a restart the last append is the
+//! file's modification time, which a copy or a compaction renews. That only keeps records longer.
+//!
+//! Rejected: the append time alone, by which every copy would start the whole retention again.
 
 use super::{Log, SegmentPaths};
 use crate::{
@@ -16,6 +22,10 @@ use crate::{
 
 /// A producer's clock may be this far ahead without its records counting as in the future.
 const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
+/// How long after its last append a segment is kept, whatever its timestamps.
+const FRESH_MS: i64 = 86_400_000;
+/// A lower timestamp (before March 1973) is missing, or in seconds, and says nothing about age.
+const TIMESTAMP_MIN_MS: i64 = 100_000_000_000;
 
 /// Why segments were deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +109,7 @@ fn plan<E>(
     Ok(out)
 }
 
-/// The time from which the age of `segment` counts.
+/// The time from which the age of `segment` counts. Uploads store it, so it also holds in the bucket.
 pub(super) fn newest_ms(
     segment: &mut Segment,
     paths: SegmentPaths<'_>,
@@ -109,11 +119,17 @@ pub(super) fn newest_ms(
     let retention_ms = if config.retention_ms < 0 { i64::MAX } else { config.retention_ms };
     let present = now_ms.saturating_add(retention_ms.min(CLOCK_SKEW_MAX_MS));
     let (timestamp, _) = segment.max_stamp(paths)?;
-    if (0..=present).contains(&timestamp) {
-        return Ok(timestamp);
+    if (TIMESTAMP_MIN_MS..=present).contains(&timestamp) {
+        // Local retention of a tiered log deletes only a copy.
+        let total_ms = config.tier.map_or(config.retention_ms, |tier| tier.retention_ms);
+        if total_ms < 0 {
+            return Ok(timestamp);
+        }
+        return Ok(timestamp.max(fresh_from(segment.appended_ms(paths)?, total_ms, now_ms)));
     }
+
     let mut newest = segment.appended_ms(paths)?;
-    if timestamp < 0 || now_ms.saturating_sub(newest) <= config.retention_ms {
+    if timestamp < TIMESTAMP_MIN_MS || now_ms.saturating_sub(newest) <= config.retention_ms {
         return Ok(newest);
     }
     // The append time comes from a clock or a file time that may have been wrong, so it cannot
@@ -142,6 +158,15 @@ pub(super) fn newest_ms(
     }
     segment.appended_ms = Some(newest);
     Ok(newest)
+}
+
+/// The time from which `retention_ms` must count to end [`FRESH_MS`] after an append, at most.
+fn fresh_from(appended_ms: i64, retention_ms: i64, now_ms: i64) -> i64 {
+    // A wrong file time must not stop retention.
+    if appended_ms > now_ms.saturating_add(FRESH_MS) {
+        return i64::MIN;
+    }
+    appended_ms.saturating_sub((retention_ms - FRESH_MS).max(0))
 }
 
 impl Log {
@@ -229,8 +254,51 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        log::{
+            Recovery,
+            fixture::{append, at, dir, new_log, open, sim},
+        },
+        testing::batches::Batch,
+    };
 
     const DAY: i64 = 86_400_000;
+    const TODAY: i64 = 20_000 * DAY;
+
+    #[test]
+    fn old_timestamps_do_not_make_a_fresh_record_expire() {
+        let week = LogConfig::default;
+        let cases = [
+            ("last week's", week(), TODAY - 8 * DAY, DAY),
+            ("compacted too", LogConfig { compact: true, ..week() }, TODAY - 8 * DAY, DAY),
+            ("in seconds", week(), TODAY / 1000, 7 * DAY),
+            ("an old one still counts", week(), TODAY - 4 * DAY, 3 * DAY),
+            ("a short retention empties the log", config(1000, -1), TODAY - 8 * DAY, 1000),
+        ];
+        for (name, config, timestamp, kept_ms) in cases {
+            for restarts in [false, true] {
+                let fs = sim(1);
+                fs.set_time_ms(TODAY);
+                let mut log = new_log(&fs, &config);
+                append(&mut log, &Batch::of(1, 9, timestamp), TODAY).unwrap();
+                if restarts {
+                    log.close_clean(at(TODAY)).unwrap();
+                    log = open(&dir(&fs), &config, Recovery::Clean).unwrap();
+                }
+
+                assert_eq!(log.delete_expired(1, at(TODAY + kept_ms)).unwrap(), None, "{name}");
+                let expired = log.delete_expired(1, at(TODAY + kept_ms + 1)).unwrap();
+                assert!(expired.is_some(), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_append_time_far_in_the_future_does_not_stop_retention() {
+        let mut log = new_log(&sim(1), &LogConfig::default());
+        append(&mut log, &Batch::of(1, 9, TODAY - 8 * DAY), 2 * TODAY).unwrap();
+        assert!(log.delete_expired(1, at(TODAY)).unwrap().is_some());
+    }
 
     /// Segments of 10 offsets and 100 bytes each; the last is the active one.
     fn views(count: usize) -> Vec<View> {
