@@ -116,7 +116,10 @@ pub(crate) async fn start(
     let late = Arc::new(LateBroker::default());
     let (share_states, share_persister) = share_broker::start(config, world, &replicas, &late);
     let (share, streams) = (config.share.clone(), config.streams.clone());
-    let settings = GroupSettings::new(config.node_id, &config.group, share, streams);
+    let settings = GroupSettings {
+        keeps_usable_offsets: config.layers.given("offsets.retention.minutes").is_none(),
+        ..GroupSettings::new(config.node_id, &config.group, share, streams)
+    };
     let groups = group::driver::start(log, clock, entropy, settings, config.group.offsets_codec);
     groups.set_share_persister(share_persister.clone());
     let transactions = start_transactions(config, world, &replicas, &late);
@@ -248,6 +251,7 @@ pub(crate) async fn start(
     tasks.spawn(selftest::dial_back(Arc::clone(&broker)));
     tier_driver::start(&mut tasks, &broker, backup);
     tasks.spawn(usage_driver::run(Arc::clone(&broker)));
+    tasks.spawn(crate::server::idle_offsets::run(Arc::clone(&broker)));
     leader_tasks::watch_peers(&mut tasks, &broker);
     Ok(RunningBroker { broker, registry, listeners, stop, following, cleaner, tasks, fatal })
 }

@@ -20,6 +20,7 @@ pub mod end_offsets;
 mod forward;
 mod guard;
 pub mod hanging;
+pub mod idle_offsets;
 pub mod integrity;
 pub mod issuers;
 mod login;

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use super::{
     calls::{Call, Effect, Reply},
     consumer::calls::{ChangedTopics, Rebalance},
-    offsets::calls::EndTxnCall,
+    offsets::{calls::EndTxnCall, expiry::Name},
     regexes,
     settings::Settings,
     shard::Shard,
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     base::{
-        ErrorCode, Now, PartitionId, Uuid,
+        ErrorCode, Now, Offset, PartitionId, Uuid,
         ports::{Clock, Entropy},
     },
     coordinator::{
@@ -191,6 +191,21 @@ impl Coordinators {
     #[must_use]
     pub fn status(&self) -> Vec<GroupStatus> {
         self.look(Shard::all_groups).into_iter().flatten().collect()
+    }
+
+    /// The partitions whose log start offsets decide whether offsets of idle groups expire.
+    #[must_use]
+    pub fn wanted_log_starts(&self) -> BTreeSet<Name> {
+        self.look(|shard| shard.log_starts.wanted.clone()).into_iter().flatten().collect()
+    }
+
+    /// Takes those that their leaders have reported, for the next sweep.
+    pub fn set_log_starts(&self, starts: &BTreeMap<Name, Offset>) {
+        self.update(|shard| {
+            let wanted = shard.log_starts.wanted.iter();
+            let known = wanted.filter_map(|name| Some((name.clone(), *starts.get(name)?)));
+            shard.log_starts.known = known.collect();
+        });
     }
 
     pub(crate) fn settings(&self) -> &Settings {

@@ -23,6 +23,8 @@ pub struct Settings {
     pub max_size: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// `offsets.retention.minutes` is not set: an offset stays longer while its record does.
+    pub keeps_usable_offsets: bool,
     /// `offsets.retention.check.interval.ms`: time between two sweeps of a shard.
     pub retention_check_interval_ms: i64,
     /// `offsets.commit.timeout.ms`: how long an append may wait for the high watermark.
@@ -57,6 +59,7 @@ impl Settings {
             initial_rebalance_delay_ms: keys.initial_rebalance_delay_ms,
             max_size: keys.max_size,
             offsets_retention_ms: i64::from(keys.offsets_retention_minutes).saturating_mul(60_000),
+            keeps_usable_offsets: true,
             retention_check_interval_ms: keys.offsets_retention_check_interval_ms,
             commit_timeout_ms: i64::from(keys.offsets_commit_timeout_ms),
             metadata_max: usize::try_from(keys.offset_metadata_max_bytes).unwrap_or(0),
@@ -69,7 +72,7 @@ impl Settings {
     }
 }
 
-/// Kafka's defaults.
+/// The defaults.
 impl Default for Settings {
     fn default() -> Self {
         Self::new(

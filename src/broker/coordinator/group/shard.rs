@@ -20,7 +20,7 @@ use super::{
     classic::group::ClassicGroup,
     consumer::groups::{self, ConsumerGroups, Groups},
     context::{AfterAppend, GroupContext},
-    offsets::{commits::Offsets, transactions::TxnOffsets},
+    offsets::{commits::Offsets, expiry::LogStarts, transactions::TxnOffsets},
     records::{Names, Record},
     settings::Settings,
     share::{self, groups::ShareGroups},
@@ -63,6 +63,7 @@ pub struct Shard {
     pub(super) wakes: BTreeSet<(Mono, Arc<str>)>,
     /// When to look for what has expired.
     pub(super) sweep_at: Mono,
+    pub(super) log_starts: LogStarts,
     /// The strings of offsets that were read, while the shard is loaded.
     pub(super) names: Names,
     /// When the last record of each consumer or streams group was written. For an empty group that is
@@ -117,6 +118,7 @@ impl Shard {
             pending: VecDeque::new(),
             wakes: BTreeSet::new(),
             sweep_at: Mono::NEVER,
+            log_starts: LogStarts::default(),
             names: Names::default(),
             changed_ms: BTreeMap::new(),
             replayed_ms: None,

@@ -85,7 +85,8 @@ keys! {
     "offsets.topic.compression.codec": int(0).range(0, 4).broker() => offsets_codec: i32;
     /// Bytes read at a time while groups are loaded.
     "offsets.load.buffer.size": int(5_242_880).min(1).broker() => offsets_load_buffer_bytes: usize;
-    /// How long, in minutes, offsets of an empty group are kept.
+    /// How long, in minutes, offsets of an empty group are kept. Unless this key is set, an offset
+    /// stays longer, for up to 365 days, until its partition's log starts above it.
     "offsets.retention.minutes": int(10_080).min(1).broker() => offsets_retention_minutes: i32;
     /// Interval, in milliseconds, between checks for expired offsets.
     "offsets.retention.check.interval.ms": long(600_000).min(1).broker()

@@ -12,5 +12,5 @@
 pub mod calls;
 pub(crate) mod commits;
 pub mod deleted;
-pub(crate) mod expiry;
+pub mod expiry;
 pub(crate) mod transactions;

@@ -376,7 +376,8 @@ impl Shard {
         for group in self.streams.groups.values() {
             let from = records.len();
             let empty_since = self.changed_ms.get(&group.id).copied().filter(|_| group.is_empty());
-            let bare = self.offsets.expire(&**group, empty_since, ctx.now, ctx.settings, records);
+            let (image, starts) = (&self.consumers.image, &mut self.log_starts);
+            let bare = self.offsets.expire(&**group, empty_since, image, starts, ctx, records);
             let bare = self.txns.spare(&group.id, records, from) && bare;
             if bare && group.is_empty() {
                 records.extend(group.tombstones());
