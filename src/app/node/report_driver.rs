@@ -21,12 +21,21 @@ struct Positions {
 }
 
 impl Positions {
-    async fn refresh(&mut self, slots: Vec<Arc<Slot>>, now: Now) {
+    /// Applies the `missed` deletions first, so that the positions show them.
+    async fn refresh(
+        &mut self,
+        slots: Vec<Arc<Slot>>,
+        missed: Vec<(Arc<Slot>, pb::WantedStart)>,
+        now: Now,
+    ) {
         if slots.is_empty() {
             self.latest = Vec::new();
             return;
         }
-        let read = move || slots.iter().filter_map(|slot| slot.log_position(now)).collect();
+        let read = move || {
+            missed.iter().for_each(|(slot, wanted)| slot.adopt_start(wanted, now));
+            slots.iter().filter_map(|slot| slot.log_position(now)).collect()
+        };
         let reading = self.reading.get_or_insert_with(|| tokio::task::spawn_blocking(read));
         if let Ok(done) = tokio::time::timeout(READ_TIMEOUT, reading).await {
             // The task fails only when the runtime shuts down.
@@ -49,11 +58,14 @@ impl Reporter {
     pub(super) async fn refresh(&mut self, broker: &Broker) {
         let table = &broker.replicas;
         let reporting = table.reporting();
+        let wanted = broker.lifecycle.wanted_starts().into_iter();
+        let missed: Vec<_> = wanted.filter_map(|w| Some((table.slot_of(&w)?, w))).collect();
         self.dirs.resize_with(table.dirs().len(), Positions::default);
         for (at, (dir, positions)) in table.dirs().iter().zip(&mut self.dirs).enumerate() {
             let usable = !dir.log_dir.is_stalled() && dir.log_dir.offline_reason().is_none();
             let slots = reporting.iter().filter(|slot| usable && slot.dir() == at);
-            positions.refresh(slots.cloned().collect(), table.clock.now()).await;
+            let missed = missed.iter().filter(|(slot, _)| slot.dir() == at).cloned().collect();
+            positions.refresh(slots.cloned().collect(), missed, table.clock.now()).await;
         }
         let logs = self.dirs.iter().flat_map(|dir| dir.latest.iter().cloned());
         broker.lifecycle.set_replica_report(table.report(logs));

@@ -494,7 +494,7 @@ impl Slot {
     }
 
     /// As `Partition::delete_records`, of this leader. Gives the low watermark, and what to wait
-    /// for until the records are gone on every live replica, if they are not.
+    /// for until the records are gone on every live or eligible replica, if they are not.
     ///
     /// # Errors
     /// As there; `NotLeaderOrFollower`.

@@ -160,6 +160,11 @@ impl World {
         self.renew_lease(b, r);
         let Some(life) = self.life(b) else { return };
         schedule::want(&life.table, &r.wanted_leaders);
+        for wanted in &r.wanted_starts {
+            if let Some(slot) = life.table.slot_of(wanted) {
+                slot.adopt_start(wanted, life.table.clock.now());
+            }
+        }
         if r.error == i32::from(ErrorCode::StaleBrokerEpoch.code()) {
             // Another process, or a remnant of its last incarnation, took its id: it re-registers.
             (life.previous_epoch, life.epoch) = (life.epoch, -1);

@@ -299,7 +299,7 @@ impl Partition {
         self.notify_deleted();
     }
 
-    /// Below which offset no live replica has records any more; `None` if another broker leads.
+    /// Below which offset no live or eligible replica has records; `None` if another broker leads.
     #[must_use]
     pub fn low_watermark(&self) -> Option<Offset> {
         if self.is_tiered() {
@@ -308,11 +308,11 @@ impl Partition {
         }
         let own = self.log.log_start_offset();
         let own = self.future().map_or(own, |copy| own.min(copy.start()));
-        Some(self.leader()?.low_watermark(own, &self.brokers))
+        Some(self.leader()?.low_watermark(own, self.settings.min_insync_replicas, &self.brokers))
     }
 
-    /// Waits until no live replica has records below `offset` (`DelayedDeleteRecords`); what comes
-    /// is the low watermark then. `None` if it is so.
+    /// Waits until the low watermark reaches `offset` (`DelayedDeleteRecords`); what comes is the
+    /// low watermark then. `None` if it is so.
     pub fn await_deleted(&mut self, offset: Offset) -> Option<oneshot::Receiver<Committed>> {
         if self.low_watermark().is_some_and(|low| low >= offset) {
             return None;

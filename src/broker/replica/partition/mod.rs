@@ -86,7 +86,7 @@ pub struct Partition {
     pub(super) flushed: Waiters<oneshot::Sender<Committed>>,
     /// Producers with `acks=1` that wait for the lease or the followers, with their last offsets.
     delayed_acks: Waiters<(Offset, oneshot::Sender<Committed>)>,
-    /// Who waits for the low watermark: until no live replica has the records they deleted.
+    /// Who waits for the low watermark: until the replicas have deleted their records.
     pub(super) deleted: Waiters<oneshot::Sender<Committed>>,
     /// Fetches that wait for the high watermark.
     pub(super) readers: Listeners,

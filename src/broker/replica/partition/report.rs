@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Partition;
 use crate::{
     base::{Now, Offset, Uuid},
-    log::{LogDir, LogError},
+    log::{LogDir, LogError, gate::Reason},
     pb::controller as pb,
     replica::{
         succession::Cause,
@@ -54,8 +54,24 @@ impl Partition {
             log_end: self.log.log_end_offset().max(self.log.log_start_offset()),
             high_watermark: self.high_watermark,
             deleted_epoch: self.log.deleted_epoch(),
+            log_start: (!self.is_tiered()).then(|| self.log.log_start_offset()),
             leader_is_short: self.report_reason == Some(ReportReason::ShortLeader),
         })
+    }
+
+    /// Applies the last leader's deletions, if the recovery that `wanted` belongs to still runs.
+    fn adopt_start(&mut self, wanted: &pb::WantedStart, now: Now) -> Result<(), LogError> {
+        if self.report_reason != Some(ReportReason::Recovery)
+            || self.leader_epoch != wanted.leader_epoch
+        {
+            return Ok(());
+        }
+
+        let start = wanted.log_start;
+        self.log.delete_below(start, Reason::LeaderLogStart(start), now)?;
+        // Only committed records are ever deleted.
+        self.high_watermark = self.high_watermark.max(start);
+        Ok(())
     }
 
     /// The last epochs that have records below `end`, newest first.
@@ -88,6 +104,15 @@ impl Slot {
         };
         position.inspect_err(log).ok()
     }
+
+    /// Applies a deletion that this replica has missed. May wait for the disk. The controller
+    /// repeats its request until a report shows the result.
+    pub fn adopt_start(&self, wanted: &pb::WantedStart, now: Now) {
+        let Ok(mut partition) = self.lock_for_io() else { return };
+        if let Err(e) = partition.adopt_start(wanted, now) {
+            tracing::warn!(partition = %self.id(), "Failed to delete records for an election: {e}");
+        }
+    }
 }
 
 impl ReplicaTable {
@@ -96,6 +121,12 @@ impl ReplicaTable {
     pub fn reporting(&self) -> Vec<Arc<Slot>> {
         let all = self.brokers.reporting();
         all.iter().filter_map(|tp| self.by_name(&tp.topic, tp.partition)).collect()
+    }
+
+    /// The replica that `wanted` names.
+    #[must_use]
+    pub fn slot_of(&self, wanted: &pb::WantedStart) -> Option<Arc<Slot>> {
+        self.by_id(Uuid(wanted.topic_id[..].try_into().ok()?), wanted.partition)
     }
 
     /// The report for the controller, with these `logs`. Takes no partition lock and does no I/O.

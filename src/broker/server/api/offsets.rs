@@ -311,8 +311,8 @@ struct Deletion {
     done: oneshot::Receiver<Committed>,
 }
 
-/// DeleteRecords: responds once the records are gone on every live replica, which learns of it by
-/// its next fetch.
+/// DeleteRecords: responds once the records are gone on every replica that is alive or could be
+/// elected. A follower learns of it by its next fetch.
 pub(crate) fn delete_records(
     broker: &Arc<Broker>,
     caller: Caller,

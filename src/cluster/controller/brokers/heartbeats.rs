@@ -79,6 +79,7 @@ impl CommandContext<'_> {
         pb::HeartbeatReply {
             is_caught_up: caught_up,
             wanted_leaders: self.wanted_leaders(broker),
+            wanted_starts: self.wanted_starts(broker.id),
             report_version: self.report_version(broker.id),
             // An empty lease. The driver grants the others.
             lease: (!may_lease).then(pb::LeaderLease::default),

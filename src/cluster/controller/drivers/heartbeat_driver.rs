@@ -229,6 +229,7 @@ impl LifecycleTask {
         if !reply.wanted_leaders.is_empty() {
             self.wanted_leaders.send_replace(reply.wanted_leaders.clone());
         }
+        self.wanted_starts.send_replace(reply.wanted_starts.clone());
         self.mark_dirs_reported();
         self.confirmed_report = reply.report_version;
         let (shut_down, forced) = {

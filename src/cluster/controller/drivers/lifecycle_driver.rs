@@ -99,6 +99,7 @@ pub struct BrokerLifecycle {
     last_response: watch::Receiver<Option<Instant>>,
     lease: watch::Receiver<Option<Granted>>,
     wanted_leaders: watch::Receiver<Vec<pb::WantedLeader>>,
+    wanted_starts: watch::Receiver<Vec<pb::WantedStart>>,
     desired: watch::Sender<DesiredState>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -120,6 +121,7 @@ impl BrokerLifecycle {
         let (responded_tx, last_response) = watch::channel(None);
         let (lease_tx, lease) = watch::channel(None);
         let (wanted_tx, wanted_leaders) = watch::channel(Vec::new());
+        let (starts_tx, wanted_starts) = watch::channel(Vec::new());
         let lifecycle = LifecycleTask {
             settings,
             client,
@@ -131,6 +133,7 @@ impl BrokerLifecycle {
             last_response: responded_tx,
             lease: lease_tx,
             wanted_leaders: wanted_tx,
+            wanted_starts: starts_tx,
             sent: Instant::now(),
             reported: -1,
             confirmed_report: 0,
@@ -140,7 +143,17 @@ impl BrokerLifecycle {
             last_warning: String::new(),
         };
         let task = Mutex::new(Some(threads::control().spawn(lifecycle.run())));
-        Self { state, epoch, reported_dirs, last_response, lease, wanted_leaders, desired, task }
+        Self {
+            state,
+            epoch,
+            reported_dirs,
+            last_response,
+            lease,
+            wanted_leaders,
+            wanted_starts,
+            desired,
+            task,
+        }
     }
 
     /// Follows the state.
@@ -264,6 +277,12 @@ impl BrokerLifecycle {
     pub fn wanted_leaders(&self) -> watch::Receiver<Vec<pb::WantedLeader>> {
         self.wanted_leaders.clone()
     }
+
+    /// The missed deletions that the last heartbeat response has named.
+    #[must_use]
+    pub fn wanted_starts(&self) -> Vec<pb::WantedStart> {
+        self.wanted_starts.borrow().clone()
+    }
 }
 
 impl Drop for BrokerLifecycle {
@@ -286,6 +305,7 @@ pub(super) struct LifecycleTask {
     pub(super) last_response: watch::Sender<Option<Instant>>,
     pub(super) lease: watch::Sender<Option<Granted>>,
     pub(super) wanted_leaders: watch::Sender<Vec<pb::WantedLeader>>,
+    pub(super) wanted_starts: watch::Sender<Vec<pb::WantedStart>>,
     /// When the last heartbeat was sent.
     pub(super) sent: Instant,
     /// The offset that the last heartbeat named.

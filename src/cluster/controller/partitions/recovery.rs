@@ -9,6 +9,10 @@
 //! A log is known to lack records if it ends below a reported high watermark or below a tail that the
 //! last leader has lost, or if its broker has no records at all while no majority of the replicas has
 //! reported.
+//!
+//! The most complete log may have been offline during a DeleteRecords. So the winner first takes
+//! over the last leader's log start offset, which is synced and covers every acknowledged deletion.
+//! Another replica's start may be the result of a wrong clock, and does not count.
 
 use std::cmp::Reverse;
 
@@ -17,7 +21,7 @@ use crate::{
     base::{LeaderEpoch, Mutant, NodeId, Offset, mutant},
     controller::{brokers::reports::Fitness, context::CommandContext, index::PartitionKey},
     metadata::{PartitionRegistration, Record, record::PartitionChange},
-    pb::controller::LogPosition,
+    pb::controller::{LogPosition, WantedStart},
 };
 
 /// Longest wait for missing replicas, however long broker sessions are.
@@ -130,7 +134,63 @@ impl CommandContext<'_> {
         self.settings.session_timeout_ms.min(WAIT_MS_MAX)
     }
 
+    /// The log that `broker` has reported since `p` lost its leader.
+    fn position_of(
+        &self,
+        key: PartitionKey,
+        p: &PartitionRegistration,
+        broker: NodeId,
+    ) -> Option<&LogPosition> {
+        let log = &self.report_of(broker)?.logs.get(&key)?.position;
+        (log.leader_epoch == p.leader_epoch).then_some(log)
+    }
+
+    /// The last leader's log start offset, if `broker` still has records below it.
+    fn missed_start(
+        &self,
+        key: PartitionKey,
+        p: &PartitionRegistration,
+        broker: NodeId,
+    ) -> Option<Offset> {
+        let last = self.position_of(key, p, *p.last_known_elr().first()?)?;
+        let own = self.position_of(key, p, broker)?;
+        let start = last.log_start?.min(own.log_end);
+        (own.log_start? < start).then_some(start)
+    }
+
+    /// The deletions that keep `broker` from being elected.
+    pub(in crate::controller) fn wanted_starts(&self, broker: NodeId) -> Vec<WantedStart> {
+        let logs = self.report_of(broker).into_iter().flat_map(|report| &report.logs);
+        let wanted = logs.filter_map(|(key, log)| {
+            let p = self.image().topics().partition(key.0, key.1)?;
+            let log_start = self.missed_start(*key, p, broker)?;
+            let wins = self.compare_logs(*key, p, false, Effect::default());
+            (wins == Recovery::Elect(broker)).then(|| WantedStart {
+                topic_id: log.position.topic_id.clone(),
+                partition: key.1,
+                leader_epoch: p.leader_epoch,
+                log_start,
+            })
+        });
+        wanted.collect()
+    }
+
     fn recovery(
+        &self,
+        key: PartitionKey,
+        p: &PartitionRegistration,
+        unclean: bool,
+        effect: Effect,
+    ) -> Recovery {
+        match self.compare_logs(key, p, unclean, effect) {
+            Recovery::Elect(n) if !unclean && self.missed_start(key, p, n).is_some() => {
+                Recovery::Wait
+            }
+            decided => decided,
+        }
+    }
+
+    fn compare_logs(
         &self,
         key: PartitionKey,
         p: &PartitionRegistration,

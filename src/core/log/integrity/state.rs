@@ -203,8 +203,10 @@ impl Log {
     }
 
     /// Records that segments below `base` and records below `start` are deleted on purpose. A rename
-    /// needs neither space nor a sync: it reaches the disk before the deletions that follow in the same
-    /// directory.
+    /// needs no space, and reaches the disk before the deletions that follow in the same directory.
+    ///
+    /// A higher start is synced before anybody learns of it. That includes retention's, because a
+    /// later DeleteRecords below it has nothing left to do, and succeeds at once.
     pub(in crate::log) fn mark_start(
         &mut self,
         base: Offset,
@@ -229,11 +231,14 @@ impl Log {
             Err(LogError::Full(_)) => {}
             Err(e) => return Err(e),
         }
-        // On a synced topic, an acknowledged DeleteRecords survives a power failure too.
-        if self.config.flush_messages == 1 && old.is_some_and(|(_, before)| before < new.1) {
-            SegmentPaths::of(&self.dir, &self.tp).sync_dir()?;
+
+        if old.map_or(base, |(_, before)| before) >= new.1 {
+            return Ok(());
         }
-        Ok(())
+        match SegmentPaths::of(&self.dir, &self.tp).sync_dir() {
+            Err(LogError::Full(_)) => Ok(()),
+            synced => synced,
+        }
     }
 
     fn start_marker_path(&self, (base, start): (Offset, Offset)) -> PathBuf {

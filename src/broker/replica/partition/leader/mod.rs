@@ -420,12 +420,12 @@ impl Leader {
     }
 
     /// The lowest log start offset of this replica, whose own is `own`, and of the followers on
-    /// brokers that are alive: below it nobody has records (`Partition.lowWatermarkIfLeader`). -1
-    /// while a follower has yet to report its own.
+    /// brokers that are alive (`Partition.lowWatermarkIfLeader`). -1 while a follower has yet to
+    /// report its own. Unlike in Kafka, offline followers count if they could be elected.
     #[must_use]
-    pub fn low_watermark(&self, own: Offset, brokers: &Brokers) -> Offset {
+    pub fn low_watermark(&self, own: Offset, min_isr: usize, brokers: &Brokers) -> Offset {
         let alive = self.remotes.iter().filter(|r| brokers.is_alive(r.id));
-        alive.map(|r| r.log_start).fold(own, Offset::min)
+        alive.chain(self.rivals(min_isr)).map(|r| r.log_start).fold(own, Offset::min)
     }
 
     /// Whether [`Leader::propose`] has something that is not for time to bring about.
