@@ -11,7 +11,7 @@ services:
     restart: unless-stopped
     stop_grace_period: 60s
     ports:
-      - "9092:9092"
+      - "127.0.0.1:9092:9092"
     volumes:
       - data-1:/var/lib/kafka/data
     environment:
@@ -24,8 +24,6 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-1:19092,OUTSIDE://localhost:9092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: INSIDE
-      KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-      KAFKA_MIN_INSYNC_REPLICAS: 2
 
   kafka-2:
     image: vltava
@@ -36,7 +34,7 @@ services:
     restart: unless-stopped
     stop_grace_period: 60s
     ports:
-      - "9192:9092"
+      - "127.0.0.1:9192:9092"
     volumes:
       - data-2:/var/lib/kafka/data
     environment:
@@ -49,8 +47,6 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-2:19092,OUTSIDE://localhost:9192
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: INSIDE
-      KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-      KAFKA_MIN_INSYNC_REPLICAS: 2
 
   kafka-3:
     image: vltava
@@ -61,7 +57,7 @@ services:
     restart: unless-stopped
     stop_grace_period: 60s
     ports:
-      - "9292:9092"
+      - "127.0.0.1:9292:9092"
     volumes:
       - data-3:/var/lib/kafka/data
     environment:
@@ -74,8 +70,6 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-3:19092,OUTSIDE://localhost:9292
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
       KAFKA_INTER_BROKER_LISTENER_NAME: INSIDE
-      KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-      KAFKA_MIN_INSYNC_REPLICAS: 2
 
 volumes:
   data-1:

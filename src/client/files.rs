@@ -10,7 +10,7 @@ use crate::{
     },
     net::fetch::kubernetes::PodReader,
     notice::note,
-    os::OsFs,
+    os::{OsFs, installation},
 };
 
 /// Longest file of properties or arguments, in bytes.
@@ -50,6 +50,7 @@ pub fn host_sources() -> Sources<'static> {
         environment: environment(),
         files: Some(&OsFs),
         kubernetes: Some(Arc::new(PodReader(Arc::new(OsFs)))),
+        data_dir: Some(installation::data_dir()),
         ..Sources::default()
     }
 }

@@ -89,6 +89,16 @@ fn a_key_that_nothing_reads_says_so() {
 }
 
 #[test]
+fn compose_files_publish_only_on_loopback() {
+    for path in ["config/docker-compose.yml", "config/docker-compose.cluster.yml"] {
+        let text = fs::read_to_string(path).unwrap();
+        let ports: Vec<_> = text.lines().filter(|line| line.ends_with(":9092\"")).collect();
+        assert!(!ports.is_empty(), "{path}");
+        assert!(ports.iter().all(|line| line.contains("\"127.0.0.1:")), "{path}: {ports:?}");
+    }
+}
+
+#[test]
 fn shipped_files_load_without_a_warning() {
     let files = ["server", "kraft/server", "kraft/broker", "kraft/controller"];
     for path in files.map(|f| format!("config/{f}.properties")) {
@@ -97,6 +107,8 @@ fn shipped_files_load_without_a_warning() {
         let (config, warnings) = ServerConfig::load(&sources).unwrap_or_else(|e| panic!("{e}"));
         assert_eq!(warnings, [], "{path}");
         assert!(config.not_built_yet().is_empty(), "{path}");
+        assert!(config.listeners.iter().all(|l| l.endpoint.host == "localhost"), "{path}");
+        assert!(config.log_dirs.iter().all(|dir| dir.starts_with("${data.dir}")), "{path}");
     }
 }
 

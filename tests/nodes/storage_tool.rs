@@ -405,11 +405,8 @@ fn the_installed_names_run_the_commands_of_a_guide() {
         assert!(ran.status.success(), "{line}: {ran:?}");
         String::from_utf8(ran.stdout).unwrap()
     };
-    let dirs = s.path("data");
-    let config = prefix.join("config/kraft/server.properties");
-    let text = fs::read_to_string(&config).unwrap();
-    let text = text.replace("/tmp/kraft-combined-logs", dirs.to_str().unwrap());
-    fs::write(&config, text).unwrap();
+    // A directory of the same name in /tmp, which this host may have, would be used instead.
+    shell("sed -i s/kraft-combined-logs/vltava-guide-logs/ config/server.* config/kraft/server.*");
     let out = shell(
         "KAFKA_CLUSTER_ID=$(bin/kafka-storage.sh random-uuid)\n\
          bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c config/kraft/server.properties\n\
@@ -419,11 +416,9 @@ fn the_installed_names_run_the_commands_of_a_guide() {
     assert!(out.contains("Found metadata: {cluster.id="), "{out}");
     assert!(out.contains("compatible with Apache Kafka 4.4.0"), "{out}");
     // As Kafka's quickstart has it.
-    let config = prefix.join("config/server.properties");
-    let text = fs::read_to_string(&config).unwrap();
-    let dirs = s.path("more");
-    let text = text.replace("/tmp/kraft-combined-logs", dirs.to_str().unwrap());
-    fs::write(&config, text).unwrap();
+    let data = prefix.join("data/vltava-guide-logs");
+    assert!(data.join("meta.properties").exists(), "{out}");
+    fs::remove_dir_all(data).unwrap();
     let out = shell(
         "KAFKA_CLUSTER_ID=\"$(bin/kafka-storage.sh random-uuid)\"\n\
          bin/kafka-storage.sh format --standalone -t $KAFKA_CLUSTER_ID -c config/server.properties",

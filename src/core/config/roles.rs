@@ -4,6 +4,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     path::PathBuf,
 };
 
@@ -196,6 +197,7 @@ pub(super) fn check(config: &ServerConfig, problems: &mut Vec<Problem>) {
         check_broker(config, &mut out);
     }
     check_advertised_hosts(config, &mut out);
+    check_loopback(config, &mut out);
     logins::check(config, &mut out);
     http::check(config, &mut out);
     check_tls(config, &mut out);
@@ -338,6 +340,34 @@ fn check_advertised_hosts(config: &ServerConfig, out: &mut Collector<'_>) {
     let all = config.advertised_listeners.iter().chain(&config.advertised_controller_listeners);
     for e in all.filter(|e| e.host == "0.0.0.0") {
         out.add(key, format!("{} would be advertised as the non-routable address 0.0.0.0", e.name));
+    }
+}
+
+/// Rejects a shipped file in which only the advertised host was changed. A loopback address, or
+/// another port, is how a listener behind a proxy or a tunnel is written.
+fn check_loopback(config: &ServerConfig, out: &mut Collector<'_>) {
+    let is_remote = |host: &str| {
+        let is_local_name = host.to_ascii_lowercase().split('.').any(|part| part == "localhost");
+        let is_local_address = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
+        !(host.is_empty() || is_local_name || host.parse().is_ok_and(is_local_address))
+    };
+    let advertised =
+        || config.advertised_listeners.iter().chain(&config.advertised_controller_listeners);
+    let own_vote = config.voters.iter().find(|voter| voter.id == config.node_id);
+
+    for bound in config.listeners.iter().map(|l| &l.endpoint).filter(|e| e.host == "localhost") {
+        let Endpoint { name, port, .. } = bound;
+        let vote = own_vote.filter(|_| config.controller_listener_names.first() == Some(name));
+        let named = advertised().filter(|e| e.name == *name).map(|e| (&e.host, e.port));
+        let mut addresses = named.chain(vote.map(|voter| (&voter.host, voter.port)));
+        if let Some((host, _)) = addresses.find(|(host, at)| at == port && is_remote(host)) {
+            let rule = format!(
+                "{name} is advertised as {host}:{port}, but binds only localhost. Write \
+                 {name}://:{port} to accept other hosts, or {name}://127.0.0.1:{port} behind a \
+                 proxy"
+            );
+            out.add("listeners", rule);
+        }
     }
 }
 

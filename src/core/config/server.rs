@@ -399,8 +399,8 @@ pub(super) mod tests {
         assert_eq!(config.advertised_listeners.len(), 1);
         let advertised = &config.advertised_controller_listeners[0];
         assert_eq!((advertised.host.as_str(), advertised.port), ("localhost", 9093));
-        assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
-        assert_eq!(config.metadata_log_dir, PathBuf::from("/tmp/kafka-logs"));
+        assert_eq!(config.log_dirs, [PathBuf::from("${data.dir}/kafka-logs")]);
+        assert_eq!(config.metadata_log_dir, PathBuf::from("${data.dir}/kafka-logs"));
     }
 
     #[test]
@@ -475,6 +475,17 @@ pub(super) mod tests {
             (COMBINED, "vltava.http.listener=:1/metrics", "no path"),
             (COMBINED, "advertised.listeners=PLAINTEXT://0.0.0.0:1", "non-routable address"),
             (COMBINED, "listeners=PLAINTEXT://0.0.0.0:1,CONTROLLER://:2", "non-routable address"),
+            (
+                COMBINED,
+                "listeners=PLAINTEXT://localhost:9092,CONTROLLER://:9093\n\
+                 advertised.listeners=PLAINTEXT://kafka1:9092",
+                "advertised as kafka1:9092, but binds only localhost",
+            ),
+            (
+                CONTROLLER,
+                "listeners=CONTROLLER://localhost:9093\ncontroller.quorum.voters=1@kafka1:9093",
+                "advertised as kafka1:9093, but binds only localhost",
+            ),
             (COMBINED, "inter.broker.listener.name=NONE", "listener NONE has no protocol"),
             (COMBINED, "inter.broker.listener.name=SSL", "listener SSL is not advertised"),
             (
@@ -506,6 +517,8 @@ pub(super) mod tests {
             assert!(actual.contains(text), "{changes}: {actual}");
         }
         assert!(load(COMBINED, "listeners=PLAINTEXT://:1,CONTROLLER://0.0.0.0:2").is_ok());
+        let proxied = "listeners=PLAINTEXT://127.0.0.1:1\nadvertised.listeners=PLAINTEXT://a:1";
+        assert!(load(BROKER, proxied).is_ok());
         let dynamic = format!("{none}\ncontroller.quorum.bootstrap.servers=localhost:9093");
         assert!(load(COMBINED, &dynamic).unwrap().1.is_empty());
         let both = "controller.quorum.bootstrap.servers=localhost:9093";

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod cpu;
 pub mod device;
 pub mod fs;
+pub mod installation;
 pub mod limits;
 pub mod mapping;
 pub mod marker;

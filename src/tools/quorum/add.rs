@@ -3,6 +3,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use vltava_client::files::host_sources;
+
 use super::shown_endpoint;
 use crate::{
     admin::AdminError,
@@ -10,6 +12,7 @@ use crate::{
     base::Uuid,
     config::{
         endpoint::parse_host_port,
+        load::data_dir,
         meta_properties::{META_PROPERTIES, META_PROPERTIES_BYTES_MAX, MetaProperties},
     },
     os::limits::host_name,
@@ -70,7 +73,8 @@ impl NewController {
             ));
         }
         let directory = metadata_directory(properties)?;
-        let directory_id = directory_id(Path::new(&directory))?;
+        let resolved = data_dir::resolve(&directory, &host_sources());
+        let directory_id = directory_id(&resolved.unwrap_or_else(|| directory.into()))?;
         Ok(Self { id, directory_id, listeners: controller_listeners(properties)? })
     }
 }

@@ -200,10 +200,16 @@ pub fn canonical(mut address: SocketAddr) -> SocketAddr {
 
 /// What to bind, in the order of preference. A wildcard takes both families, as in Java.
 async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    match is_wildcard(host) {
-        true => Ok(wildcards(port, resolver::is_ipv4_only())),
-        false => resolver::resolve(host, port).await,
+    if is_wildcard(host) {
+        return Ok(wildcards(port, resolver::is_ipv4_only()));
     }
+
+    let mut found = resolver::resolve(host, port).await?;
+    // As in Java. Clients use 127.0.0.1 for localhost too, and many hosts list ::1 first.
+    if host == "localhost" && found.iter().any(SocketAddr::is_ipv4) {
+        found.retain(SocketAddr::is_ipv4);
+    }
+    Ok(found)
 }
 
 fn wildcards(port: u16, ipv4_only: bool) -> Vec<SocketAddr> {

@@ -13,8 +13,9 @@ keys! {
     /// Log housekeeping; the settings of single logs are `TopicConfig`.
     pub struct LogsConfig;
 
-    /// Directory of the partition logs, used when `log.dirs` is not set.
-    "log.dir": list("/tmp/kafka-logs").distinct().broker().paths();
+    /// Directory of the partition logs, used when `log.dirs` is not set. `${data.dir}` is the
+    /// installation's [data directory](deployment.md#data-directory).
+    "log.dir": list("${data.dir}/kafka-logs").distinct().broker().paths();
     /// Directories of the partition logs, separated by commas.
     "log.dirs": list().distinct().broker().paths();
     /// Log directories that get no new replicas; `*` means all.

@@ -48,7 +48,7 @@ const FILES: [&str; 5] = [
 ];
 /// Where the data is: the directory that Apache's and Confluent's images mount a volume on, and
 /// Bitnami's.
-const DATA: &str = "/var/lib/kafka/data";
+pub(super) const DATA: &str = "/var/lib/kafka/data";
 const BITNAMI_DATA: &str = "/bitnami/kafka/data";
 /// Where certificates and their passwords are.
 const SECRETS: &str = "/etc/kafka/secrets";
@@ -203,7 +203,7 @@ pub(super) fn value_in(files: Option<&dyn Fs>, path: &str) -> Result<String, Str
 fn named<'a>(origins: impl Iterator<Item = &'a Origin>) -> String {
     let name = |origin: &'a Origin| match origin {
         Origin::Environment(name) => Some(name.as_str()),
-        Origin::File { .. } | Origin::Argument | Origin::Image => None,
+        Origin::File { .. } | Origin::Argument | Origin::Image | Origin::Default => None,
     };
     origins.filter_map(name).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ")
 }
@@ -258,8 +258,6 @@ pub(super) fn additions(
     }
     if zookeeper::is_configured(given) {
         out.extend(zookeeper::single_node(given));
-        let internal = internal_topics(given, &out);
-        out.extend(internal);
     } else if sources.path.is_empty() {
         if text("process.roles").is_some() || QUORUM.iter().any(|key| text(key).is_some()) {
             out.extend(of_cluster(given));
@@ -269,8 +267,6 @@ pub(super) fn additions(
                 out.push(("advertised.listeners", "PLAINTEXT://localhost:9092".to_owned()));
             }
         }
-        let internal = internal_topics(given, &out);
-        out.extend(internal);
     }
     let given = |(name, value): (&str, String)| Given {
         name: name.to_owned(),
@@ -286,31 +282,6 @@ pub(super) fn additions(
 pub fn zookeeper_address(keys: &BTreeMap<String, String>) -> Option<&str> {
     let given = keys.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
     keys.get("zookeeper.connect").filter(|_| zookeeper::is_configured(&given)).map(|at| at.trim())
-}
-
-/// Internal topics want three brokers, and could not be created with fewer.
-fn internal_topics(
-    given: &BTreeMap<&str, &str>,
-    added: &[(&'static str, String)],
-) -> Vec<(&'static str, String)> {
-    let text = |key: &str| {
-        let added = added.iter().find(|(name, _)| *name == key).map(|(_, value)| value.as_str());
-        added.or_else(|| given.get(key).copied()).unwrap_or_default()
-    };
-    let controllers = QUORUM.map(|key| split_list(text(key)).len()).into_iter().max();
-    let controllers = controllers.unwrap_or_default();
-    if split_list(text("process.roles")).len() < 2 || !(1..3).contains(&controllers) {
-        return Vec::new();
-    }
-    let rows = [
-        ("offsets.topic.replication.factor", controllers),
-        ("transaction.state.log.replication.factor", controllers),
-        ("transaction.state.log.min.isr", 1),
-        ("share.coordinator.state.topic.replication.factor", controllers),
-        ("share.coordinator.state.topic.min.isr", 1),
-    ];
-    let missing = rows.into_iter().filter(|(key, _)| text(key).is_empty());
-    missing.map(|(key, number)| (key, number.to_string())).collect()
 }
 
 /// What follows for a node whose part in a cluster is given: listeners from those that are advertised,

@@ -2,13 +2,19 @@
 //! problems out; files are read only for `config.providers` and in containers. Uses `container`,
 //! `environment`, `given`, `ignored`, `keys`, `providers`, `value`, `zookeeper`.
 
-use std::{collections::BTreeMap, fmt, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 mod bitnami;
 pub mod container;
 #[cfg(test)]
 mod container_test;
 mod corrections;
+pub mod data_dir;
 mod dialects;
 mod environment;
 pub mod given;
@@ -57,6 +63,8 @@ pub enum Origin {
     Argument,
     /// What an image says where nobody else does.
     Image,
+    /// A default that depends on the host.
+    Default,
 }
 
 impl fmt::Display for Origin {
@@ -66,6 +74,7 @@ impl fmt::Display for Origin {
             Self::Environment(name) => write!(f, "environment {name}"),
             Self::Argument => f.write_str("--override"),
             Self::Image => f.write_str("added by the image"),
+            Self::Default => f.write_str("default"),
         }
     }
 }
@@ -189,6 +198,8 @@ pub struct Sources<'a> {
     pub overrides: Vec<String>,
     /// Where the variables of Kafka's images count as well.
     pub container: Option<Container<'a>>,
+    /// What `${data.dir}` stands for; left as it is if not given.
+    pub data_dir: Option<PathBuf>,
 }
 
 /// Settings, and what is worth a warning.
@@ -238,6 +249,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
             Err(rule) => loader.reader.problems.push(Problem::of_all(rule)),
         }
     }
+    data_dir::apply(&mut given, sources, &mut loader.reader);
     given.extend(timestamp_bounds(&given));
     let known = given::by_name(&given);
     if let Some(advice) = zookeeper::advice(sources.path, &known) {

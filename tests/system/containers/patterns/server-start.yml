@@ -3,6 +3,7 @@ services:
   kafka:
     image: apache/kafka
     hostname: kafka
+    ports: ["7092:7092"]
     command:
       - sh
       - -c
@@ -13,3 +14,5 @@ services:
 x-test:
   listeners: PLAINTEXT://localhost:7092
   prints: {kafka: [Kafka Server started]}
+  run:
+    - {service: kafka, command: "ls /var/lib/kafka/data/kraft-combined-logs", prints: meta.properties}

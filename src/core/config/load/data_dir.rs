@@ -1,0 +1,135 @@
+//! `${data.dir}` in `log.dirs`: where an installation keeps its data. The shipped files and the
+//! default of `log.dir` use it. Reads through the `Fs` port.
+//!
+//! # Decisions
+//! - The shipped files have a `log.dirs` line, because scripts replace that line.
+//! - Its value is not a relative path, because the same file would then name other data in each
+//!   working directory.
+//! - Apache Kafka and releases up to 0.6.0 have the same names in `/tmp`. A node that was formatted
+//!   there stays there, or an upgrade would present it as empty.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    Origin, Sources, container,
+    given::{self, Given, Reader},
+};
+use crate::config::{meta_properties::META_PROPERTIES, value::split_list};
+
+const PLACEHOLDER: &str = "${data.dir}/";
+/// The default of `log.dir`.
+const DEFAULT: &str = "${data.dir}/kafka-logs";
+const KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
+const TEMPORARY: &str = "/tmp";
+
+/// The directory that `entry` names, if it begins with the placeholder.
+#[must_use]
+pub fn resolve(entry: &str, sources: &Sources<'_>) -> Option<PathBuf> {
+    let (root, name) = (sources.data_dir.as_deref()?, entry.strip_prefix(PLACEHOLDER)?);
+    let (own, old) = (root.join(name), Path::new(TEMPORARY).join(name));
+    let exists = |path: &Path| sources.files.is_some_and(|fs| matches!(fs.stat(path), Ok(Some(_))));
+    let is_formatted = |dir: &Path| exists(&dir.join(META_PROPERTIES));
+
+    // The image has no such directory, unless a volume is mounted there.
+    let is_volume = root == Path::new(container::DATA) && exists(&old);
+    Some(if !is_formatted(&own) && (is_formatted(&old) || is_volume) { old } else { own })
+}
+
+/// Adds the default directory if none is given, and resolves the placeholder.
+pub(super) fn apply(given: &mut Vec<Given>, sources: &Sources<'_>, reader: &mut Reader) {
+    let Some(root) = &sources.data_dir else { return };
+    let known = given::by_name(given);
+    if !known.contains_key("log.dirs") && !known.contains_key("log.dir") {
+        let (name, value) = ("log.dir".to_owned(), DEFAULT.to_owned());
+        given.push(Given { name, value, origin: Origin::Default });
+    }
+
+    for key in KEYS {
+        let setting = given.iter_mut().rfind(|one| one.name == key);
+        let Some(Given { value, origin, .. }) = setting.filter(|s| s.value.contains(PLACEHOLDER))
+        else {
+            continue;
+        };
+        if root.to_str().is_none_or(|root| root.contains(',')) {
+            let root = root.display();
+            let rule = format!("{root} has a comma or is not UTF-8: set log.dirs to another path");
+            reader.problem(Some(origin.clone()), key, Some(value), rule);
+            continue;
+        }
+
+        let mut entries = split_list(value);
+        for entry in &mut entries {
+            let Some(dir) = resolve(entry, sources) else { continue };
+            *entry = dir.display().to_string();
+            if !dir.starts_with(root) {
+                let text = format!(
+                    "{key}: using the existing {entry}, which the system may empty. To keep its \
+                     data, stop the node and move that directory into {}",
+                    root.display()
+                );
+                reader.warn(key, origin, &text);
+            }
+        }
+        *value = entries.join(",");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        base::ports::Fs as _,
+        config::{ServerConfig, load::warning, server::tests::COMBINED},
+        testing::fs::SimFs,
+    };
+
+    const SHIPPED: &str = "log.dirs=${data.dir}/kraft-combined-logs";
+
+    /// The first log directory and the warnings, on a host with these files.
+    fn load(root: &str, line: &str, files: &[&str]) -> Result<(String, Vec<String>), String> {
+        let fs = SimFs::new(0);
+        for file in files.iter().map(Path::new) {
+            fs.create_dir_all(file.parent().unwrap()).unwrap();
+            fs.write_atomic(file, b"").unwrap();
+        }
+        let (text, data_dir) = (format!("{COMBINED}{line}"), Some(root.into()));
+        let sources =
+            Sources { path: "f", text: &text, files: Some(&fs), data_dir, ..Sources::default() };
+        let (config, warnings) = ServerConfig::load(&sources).map_err(|e| e.to_string())?;
+        Ok((config.log_dirs[0].display().to_string(), warning::lines(&warnings)))
+    }
+
+    #[test]
+    fn new_data_is_beside_the_installation() {
+        for (line, files, dir) in [
+            ("", &[][..], "/v/data/kafka-logs"),
+            ("", &["/tmp/kafka-logs/other"], "/v/data/kafka-logs"),
+            (SHIPPED, &["/tmp/kafka-logs/meta.properties"], "/v/data/kraft-combined-logs"),
+            ("log.dirs=/tmp/asked", &[], "/tmp/asked"),
+            ("log.dir=/a", &["/tmp/kafka-logs/meta.properties"], "/a"),
+        ] {
+            assert_eq!(load("/v/data", line, files), Ok((dir.to_owned(), Vec::new())));
+        }
+        assert!(load("/a,b/data", SHIPPED, &[]).unwrap_err().contains("has a comma"));
+    }
+
+    #[test]
+    fn data_in_the_old_place_is_used_until_it_is_moved() {
+        for (line, name) in [("", "kafka-logs"), (SHIPPED, "kraft-combined-logs")] {
+            let [old, own] = ["/tmp", "/v/data"].map(|at| format!("{at}/{name}/meta.properties"));
+
+            let (dir, warnings) = load("/v/data", line, &[&old]).unwrap();
+            assert_eq!(dir, format!("/tmp/{name}"));
+            assert!(warnings[0].contains("move that directory into /v/data"), "{warnings:?}");
+
+            let moved = load("/v/data", line, &[&old, &own]);
+            assert_eq!(moved, Ok((format!("/v/data/{name}"), Vec::new())));
+        }
+    }
+
+    #[test]
+    fn the_image_uses_an_empty_volume_in_the_old_place() {
+        let (dir, _) = load(container::DATA, SHIPPED, &["/tmp/kraft-combined-logs/x"]).unwrap();
+        assert_eq!(dir, "/tmp/kraft-combined-logs");
+    }
+}
