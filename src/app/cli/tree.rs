@@ -25,7 +25,7 @@ use super::{
     backup, bucket, check, completions, container, dev, dump, histcheck, manual, print, recover,
     restore, scrub, server, stop, storage, takeover, version,
 };
-use crate::version::VERSION;
+use crate::{os::process, version::VERSION};
 
 /// The commands that only hold tools.
 const GROUPS: [&str; 3] = ["server", "config", "acl"];
@@ -239,6 +239,10 @@ pub(super) enum Acl {
 impl Vltava {
     /// Runs the tool. `words` are its arguments as they were typed.
     pub(super) fn run(self, words: &[String]) -> ExitCode {
+        // Man pages are installed for all users. Any other file may have records or secrets.
+        if !matches!(self, Self::Man(_)) {
+            process::close_files_to_others();
+        }
         match self {
             Self::Topic(a) => short::topic::run(a),
             Self::Produce(a) => produce::run(a),

@@ -324,6 +324,8 @@ pub(super) async fn begin(
     let voters = voters(config, &**fs)?;
     identity::check_metadata_is_there(&dirs, &voters, config)?;
     identity::keep_metadata_private(&**fs, &config.metadata_log_dir);
+    let paths: std::collections::BTreeSet<_> = log_dirs.iter().map(|dir| dir.path()).collect();
+    paths.into_iter().for_each(identity::close_to_others);
     let controller = match config.roles.controller {
         true => Some(start_controller(config, world, &dirs, voters.clone()).await?),
         false => None,

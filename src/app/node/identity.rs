@@ -30,7 +30,10 @@ use crate::{
         features,
     },
     node::NodeError,
-    os::{RetryingFs, access::restrict_to_owner},
+    os::{
+        RetryingFs,
+        access::{close_entries_to_others, restrict_to_owner},
+    },
     quorum::{CopyFoundBy, Voter, accept_copy, set_aside_corrupt_bootstrap},
     record::bootstrap::{
         BOOTSTRAP_BYTES_MAX, BOOTSTRAP_CHECKPOINT, BootstrapFile, DynamicVoter, FIRST_CHECKPOINT,
@@ -113,6 +116,18 @@ pub(crate) fn keep_metadata_private(fs: &dyn Fs, metadata_dir: &Path) {
             "Failed to restrict the metadata in {} to its owner: {e}. It has credentials that \
              other users of this host may read: make the node's user its owner",
             metadata_dir.display()
+        );
+    }
+}
+
+/// Closes to other users what Apache Kafka or an earlier release left in a log directory. What this
+/// process creates is closed by its umask.
+pub(crate) fn close_to_others(dir: &Path) {
+    if let Err(e) = close_entries_to_others(dir) {
+        tracing::warn!(
+            "Failed to close the files in {} to other users of this host: {e}. Make the node's \
+             user their owner, or run chmod -R o= on the directory",
+            dir.display()
         );
     }
 }

@@ -14,6 +14,9 @@ use rustix::{
 
 use super::system;
 
+/// The permissions of users who are neither the owner nor in the group.
+const OTHERS: u32 = 0o007;
+
 /// The owner of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Owner {
@@ -44,10 +47,11 @@ impl Owner {
         system::switch_user(self.uid, self.gid, &groups)
     }
 
-    /// Has this process create files with the mode of the owner's file, and directories to match.
+    /// Has this process create files with the mode of the owner's file, and directories to match,
+    /// but closed to other users.
     pub fn adopt_mode(self) {
         let allowed = self.mode | ((self.mode & 0o444) >> 2) | 0o700;
-        process::umask(Mode::from_raw_mode((!allowed & 0o777) as _));
+        process::umask(Mode::from_raw_mode(((!allowed & 0o777) | OTHERS) as _));
     }
 
     /// If run as root, gives `path` to the owner.
@@ -102,6 +106,33 @@ pub fn restrict_to_owner(path: &Path) -> io::Result<()> {
         return Ok(());
     }
     fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7700))
+}
+
+/// Takes the permissions of other users from each file and directory in `dir`, which closes all that
+/// is below. `dir` itself may be shared, or a mount point of root's, and keeps its mode.
+///
+/// # Errors
+/// The first entry that could not be closed. The others are closed all the same.
+pub fn close_entries_to_others(dir: &Path) -> io::Result<()> {
+    let close = |entry: fs::DirEntry| {
+        let found = entry.metadata()?;
+        // A link's target, and a directory such as /tmp, belong to others too.
+        let is_shared = found.is_symlink() || found.mode() & 0o1000 != 0;
+        if is_shared || found.mode() & OTHERS == 0 {
+            return Ok(());
+        }
+        let mode = fs::Permissions::from_mode(found.mode() & 0o7777 & !OTHERS);
+        fs::set_permissions(entry.path(), mode)
+    };
+
+    let mut outcome = Ok(());
+    for entry in fs::read_dir(dir)? {
+        match entry.and_then(close) {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => outcome = outcome.and(Err(e)),
+            _ => {}
+        }
+    }
+    outcome
 }
 
 /// Whether another process has locked `path`, and its id if that is known. Closing the file ends this

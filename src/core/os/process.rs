@@ -34,6 +34,13 @@ pub fn keep_files_private() {
     process::umask(Mode::RWXG | Mode::RWXO);
 }
 
+/// Closes the files that this process and its children create from here on to other users. The
+/// group keeps what the umask gave it. Call this before starting threads.
+pub fn close_files_to_others() {
+    let inherited = process::umask(Mode::RWXG | Mode::RWXO);
+    process::umask(inherited | Mode::RWXO);
+}
+
 /// The effective user of this process.
 #[must_use]
 pub fn user() -> u32 {
