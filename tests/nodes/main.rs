@@ -32,6 +32,7 @@ mod responses;
 mod restarts;
 mod rights;
 mod share;
+mod shipped;
 mod storage_tool;
 mod streams;
 mod takeover;

@@ -8,5 +8,5 @@ mod elections;
 mod metadata;
 mod repair;
 mod restores;
-mod schema_ids;
+pub(crate) mod schema_ids;
 mod space;

@@ -35,7 +35,7 @@ fn try_register(node: &Node, name: &str) -> Option<i64> {
     serde_json::from_str::<Value>(body).ok()?["id"].as_i64()
 }
 
-fn register(node: &Node, name: &str) -> i64 {
+pub(crate) fn register(node: &Node, name: &str) -> i64 {
     let mut id = None;
     eventually("the schema is registered", || {
         id = try_register(node, name);

@@ -50,7 +50,7 @@ impl Bucket {
         bucket
     }
 
-    fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         self.0.path().join("bucket")
     }
 

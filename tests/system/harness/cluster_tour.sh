@@ -28,8 +28,7 @@ voters=${voters#,} cluster=${cluster#,}
 at=(--bootstrap-server "$cluster")
 id=$("$vltava" storage random-uuid)
 for node in 1 2 3; do
-  # One copy of internal topics is for a single node.
-  configure $node "${clients[node]}" "${controllers[node]}" "$voters" -e "/replication.factor=1|min.isr=1/d"
+  configure $node "${clients[node]}" "${controllers[node]}" "$voters"
   "$vltava" storage format -t "$id" -c "$dir/$node/server.properties" > /dev/null
 done
 for node in 1 2 3; do start $node "${clients[node]}"; done

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 import ssl
 import urllib.request
 from collections.abc import Iterator
@@ -142,6 +143,25 @@ def disruptions(release: Release) -> Iterator[str]:
         release.wait_ready()
     assert "safe-to-stop: yes" in second.log
     yield f"a deleted pod serves until the missing one is back: {client.verify()} records, no failed write"
+
+    described = release.admin("topics --describe --topic orders")
+    assert "ReplicationFactor: 3" in described, described
+    assert "min.insync.replicas=2 " in release.admin("configs --describe --topic orders --all")
+    old = release.pod(2)
+    release.kubelet.unschedulable.add(missing)
+    release.delete(old)
+    wait("the stop", lambda: old.is_gone)
+    shutil.rmtree(old.volumes["data"])
+    release.kubelet.unschedulable.remove(missing)
+    wait("the new pod", lambda: release.pod(2) is not old)
+    release.wait_ready()
+    yield f"a topic has three replicas and needs two; a lost volume loses none of {client.verify()} records"
+
+    restart_all(release, {"config": {"min.insync.replicas": 2}})
+    release.admin("topics --create --topic pair --replication-factor 2")
+    wait("the topic", lambda: "pair" in release.admin("topics --list"))
+    assert "min.insync.replicas=2 " in release.admin("configs --describe --topic pair --all")
+    yield "min.insync.replicas applies when it is added to config"
 
     before = release.pods()
     release.kubectl("scale", f"statefulset/{release.name}", "--replicas=0")

@@ -13,16 +13,7 @@
 {{- define "vltava.properties" -}}
 {{- $name := include "vltava.name" . -}}
 {{- $separate := eq .Values.roles "separate" -}}
-{{- $factor := min 3 (int .Values.broker.replicas) -}}
-{{- $minIsr := ternary 2 1 (eq $factor 3) -}}
-{{- $keys := dict
-  "default.replication.factor" $factor
-  "min.insync.replicas" $minIsr
-  "offsets.topic.replication.factor" $factor
-  "transaction.state.log.replication.factor" $factor
-  "transaction.state.log.min.isr" $minIsr
-  "share.coordinator.state.topic.replication.factor" $factor
-  "share.coordinator.state.topic.min.isr" $minIsr -}}
+{{- $keys := dict -}}
 {{- range $key, $value := .Values.config -}}
   {{- if not (kindIs "invalid" $value) }}{{ $_ := set $keys $key $value }}{{ end -}}
 {{- end -}}

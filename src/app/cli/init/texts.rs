@@ -34,13 +34,12 @@ impl Cluster {
         let quorum = self.hosts.iter().take(CONTROLLERS_MAX).enumerate();
         let quorum: Vec<_> =
             quorum.map(|(at, host)| format!("{}@{host}:{controllers}", at + 1)).collect();
+        let bound = if self.hosts == ["localhost"] { host } else { "" };
         let decides = at < CONTROLLERS_MAX;
         let (roles, listener) = match decides {
-            true => ("broker,controller", format!(",CONTROLLER://:{controllers}")),
+            true => ("broker,controller", format!(",CONTROLLER://{bound}:{controllers}")),
             false => ("broker", String::new()),
         };
-        let copies = self.hosts.len().min(3);
-        let in_sync = copies.min(2);
         let (own, data) = (self.config_dir.display(), self.data_dir.display());
         format!(
             "# Node {node} of the cluster {id}, at {host}.\n\
@@ -50,7 +49,7 @@ impl Cluster {
              log.dirs={data}\n\
              \n\
              # Clients use SASL over TLS. Brokers and controllers use mutual TLS.\n\
-             listeners=CLIENTS://:{clients},BROKERS://:{brokers}{listener}\n\
+             listeners=CLIENTS://{bound}:{clients},BROKERS://{bound}:{brokers}{listener}\n\
              advertised.listeners=CLIENTS://{host}:{clients},BROKERS://{host}:{brokers}\n\
              listener.security.protocol.map=CLIENTS:SASL_SSL,BROKERS:SSL,CONTROLLER:SSL\n\
              inter.broker.listener.name=BROKERS\n\
@@ -66,15 +65,7 @@ impl Cluster {
              # Access is controlled by ACLs. Nodes and admin are super users.\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
              ssl.principal.mapping.rules=RULE:^OU={NODES},CN=.*$/{NODES}/,DEFAULT\n\
-             super.users=User:admin;User:{NODES}\n\
-             \n\
-             default.replication.factor={copies}\n\
-             min.insync.replicas={in_sync}\n\
-             offsets.topic.replication.factor={copies}\n\
-             transaction.state.log.replication.factor={copies}\n\
-             transaction.state.log.min.isr={in_sync}\n\
-             share.coordinator.state.topic.replication.factor={copies}\n\
-             share.coordinator.state.topic.min.isr={in_sync}\n",
+             super.users=User:admin;User:{NODES}\n",
             node = at + 1,
             id = self.id,
             quorum = quorum.join(","),

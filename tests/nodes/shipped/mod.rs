@@ -1,0 +1,4 @@
+//! Are nodes safe when they start from the shipped files, or from the image's entry point?
+
+mod permissions;
+mod replicas;
