@@ -35,9 +35,8 @@ keys! {
     /// Maximum random jitter, in hours, subtracted from `log.roll.hours`.
     "log.roll.jitter.hours": int(0).min(0).synonyms(JITTER);
     /// Retention time in milliseconds: at least 1, or -1 for no limit; overrides
-    /// `log.retention.minutes` and `log.retention.hours`. A segment's age is measured from its
-    /// largest timestamp or its last append, whichever is earlier. Kafka uses only the timestamp,
-    /// so a future timestamp retains a segment until then.
+    /// `log.retention.minutes` and `log.retention.hours`. See the topic config `retention.ms` for
+    /// how a segment's age is measured.
     "log.retention.ms": long().cluster_wide().synonyms(RETENTION);
     /// Retention time in minutes; overrides `log.retention.hours`. Age is measured as for
     /// `log.retention.ms`.
