@@ -95,8 +95,6 @@ class Partition:
     records: dict[int, Record] = field(default_factory=dict)
     #: By DeleteRecords.
     deleted_before: int = 0
-    #: The log start offset is not synced at once, so a power cut may undo the last deletion (docs/limits.md).
-    may_undo_deletion: bool = False
     #: Microseconds. Up to then a fault, or a stop without a successor, may have changed the leader.
     endangered_until: float = 0
     #: The consumer group's offset.
@@ -156,7 +154,7 @@ class Partition:
         is_held = any(record.outcome == Outcome.OPEN for record in self.records.values())
         if scan.stable < scan.end and not is_held:
             raise Pending("transaction-hangs", f"{self} is stable up to {scan.stable} of {scan.end}, with none open")
-        if scan.start < self.deleted_before and not self.may_undo_deletion:
+        if scan.start < self.deleted_before:
             raise Pending("deleted-returns", f"{self} starts at {scan.start}, below the deletion at {self.deleted_before}")
         self._check_missing(scan, found)
 

@@ -375,6 +375,3 @@ class World:
         self.deployment.cut_power({self.deployment.disks.get(node.id, node.data): node for node in nodes})
 
         self.endanger()
-        for topic in self.model.topics:
-            for partition in topic.partitions:
-                partition.may_undo_deletion = True

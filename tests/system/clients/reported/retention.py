@@ -52,7 +52,12 @@ def seconds_in_place_of_milliseconds(s):
     equal(told.error, wire.INVALID_TIMESTAMP, "with a bound, the producer is told")
     late = s.topic(node.at, message_timestamp_type="LogAppendTime")
     equal(wire.produce(node.at, late, ["a"], times=[int(time.time())]).error, wire.NONE, "LogAppendTime")
+    plain = s.topic(node.at)
+    equal(wire.produce(node.at, plain, ["a"], times=[int(time.time())]).error, wire.NONE, "by default")
+    old = s.topic(node.at)
+    equal(wire.produce(node.at, old, ["a"], times=[wire.now_ms() - 8 * DAY]).error, wire.NONE, "last week's")
     time.sleep(0.5)
+    equal([starts_at(node, plain), starts_at(node, old)], [0, 0], "the starts of topics without configs")
     equal(starts_at(node, late), 0, "the start of a topic with the broker's time")
     check(abs(wire.fetch(node.at, late).data and wire.now_ms() -
               int.from_bytes(wire.fetch(node.at, late).data[35:43], "big")) < 60_000, "the stored time")

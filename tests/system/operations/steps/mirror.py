@@ -41,7 +41,6 @@ class Copy:
         self.was_stopped = False
         #: The source's processes when the mirror was created.
         self.source_pids: set[int | None] = set()
-        self.has_lost_power = False
         self.has_all_topics = True
         deployment.stack.callback(self.node.kill)
 
@@ -59,12 +58,11 @@ class Copy:
 
     def cut_power(self) -> None:
         self.world.deployment.cut_power({self.disk: self.node})
-        self.has_lost_power = True
 
     def discard(self) -> None:
         self.node.kill()
         shutil.rmtree(self.node.log_dir)
-        self.exists = self.has_forked = self.was_stopped = self.has_lost_power = False
+        self.exists = self.has_forked = self.was_stopped = False
 
     def tool(self, *words: object) -> Output:
         done = run(*words, "--bootstrap-server", self.node.bootstrap)
@@ -167,7 +165,6 @@ def compare_records(world: World) -> None:
     for topic in world.model.live():
         # What a read of the copy shows must not become a promise about the source.
         for partition, twin in zip(topic.partitions, copy.deepcopy(topic).partitions, strict=True):
-            twin.may_undo_deletion |= world.part(Copy).has_lost_power
             if partition not in world.spoiled:
                 checks.records(world, twin, client, is_final=True)
 

@@ -251,7 +251,6 @@ def delete_records(world: World, topic: str, partition: int) -> None:
     # The console deletes the last record too.
     if (before := world.insist("delete-records", attempt)) + 1 < target.deleted_before:
         raise Violation("lost", f"{target} ends at {before + 1}, below an earlier deletion")
-    target.may_undo_deletion &= before < target.deleted_before
     target.deleted_before = max(before, target.deleted_before)
 
 
