@@ -6,18 +6,17 @@
 
 use super::{
     configs::{Brokers, Values},
-    holders::value,
     state,
     view::{Gap, View},
 };
 use crate::{
     admin::{AdminError, configs::Change},
-    config::policy::PREFIX,
+    config::{ConfigSource, policy::PREFIX},
 };
 
 const UNDELETE: &str = "vltava.topic.undelete.ms";
 
-/// The policies of a cluster, and its undelete time if that is not 0.
+/// The policies of a cluster, and its undelete time if that is set and not 0.
 pub(crate) async fn read(view: &mut View<'_>, gaps: &mut Vec<Gap>) -> Result<Values, AdminError> {
     let brokers = view.broker_configs().await?.accept(gaps);
     Ok(of(&state::settings(view.client()).await?, &brokers))
@@ -28,9 +27,10 @@ pub(crate) fn of(cluster: &Values, brokers: &Brokers) -> Values {
     let mut all = cluster.clone();
     all.retain(|key, _| key.starts_with(PREFIX));
 
-    // It may be set in the brokers' files.
-    let undelete_ms =
-        brokers.values().filter_map(|entries| value(entries, UNDELETE)?.parse::<i64>().ok());
+    // It may be set in the brokers' files. A copy of the default would no longer be a default.
+    let entries = brokers.values().flatten().filter(|entry| entry.name == UNDELETE);
+    let set = entries.filter(|entry| entry.config_source != ConfigSource::Default.code());
+    let undelete_ms = set.filter_map(|entry| entry.value.as_ref()?.parse::<i64>().ok());
     let undelete_ms = undelete_ms.max().filter(|ms| *ms > 0);
     all.extend(undelete_ms.map(|ms| (UNDELETE.to_owned(), ms.to_string())));
     all

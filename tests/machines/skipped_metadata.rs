@@ -125,7 +125,14 @@ fn a_topic_that_one_delta_restores_under_another_name_keeps_its_offsets_and_shar
         assert_eq!(offsets(&mut world), ["t@42"]);
 
         let configs = Arc::default();
-        let kept = DeletedTopic { id, name: "t".into(), configs, deleted_ms: 1, expires_ms: 2 };
+        let kept = DeletedTopic {
+            id,
+            name: "t".into(),
+            configs,
+            deleted_ms: 1,
+            expires_ms: 2,
+            is_default: false,
+        };
         let mut records = vec![
             Record::Management(ManagementRecord::DeletedTopic(Arc::new(kept))),
             Record::RemoveTopic { id },

@@ -188,7 +188,14 @@ fn with_deleted_topic(replicas: &[i32]) -> Image {
     use crate::metadata::management::{DeletedTopic, ManagementRecord};
 
     let (live, configs) = (image(1, (3, 90), replicas), std::sync::Arc::default());
-    let kept = DeletedTopic { id: T, name: "t".into(), configs, deleted_ms: 1, expires_ms: 2 };
+    let kept = DeletedTopic {
+        id: T,
+        name: "t".into(),
+        configs,
+        deleted_ms: 1,
+        expires_ms: 2,
+        is_default: false,
+    };
     let gone = [ManagementRecord::DeletedTopic(kept.into()).into(), Record::RemoveTopic { id: T }];
     image_of(live.position, live.to_records().chain(gone)).unwrap()
 }

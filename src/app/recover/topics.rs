@@ -144,7 +144,7 @@ impl Recovery<'_> {
         let configs = known.map_or_else(|| keeping_all("delete"), |known| known.configs);
         let deleted_ms = self.surveys.iter().map(|survey| survey.taken_ms).max().unwrap_or(0);
         let expires_ms = deleted_ms.saturating_add(KEPT_DAYS * 86_400_000);
-        let kept = DeletedTopic { id, name, configs, deleted_ms, expires_ms };
+        let kept = DeletedTopic { id, name, configs, deleted_ms, expires_ms, is_default: false };
         self.enable_undelete();
         self.out.records.extend([
             ManagementRecord::DeletedTopic(Arc::new(kept)).into(),

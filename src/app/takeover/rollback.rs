@@ -236,6 +236,28 @@ fn judge_reverts(image: &Image, out: &mut Findings) {
     }
 }
 
+/// Names the deleted topics that can still be restored. Only those kept by choice are refused.
+fn judge_deleted(image: &Image, out: &mut Findings) {
+    let names = |is_default: bool| {
+        let all = image.management().deleted().values().map(|kept| &kept.topic);
+        let names: Vec<_> =
+            all.filter(|t| t.is_default == is_default).map(|t| t.name.to_string()).collect();
+        (!names.is_empty()).then(|| some("deleted topic", &names))
+    };
+    let fix = "start the cluster, and restore or purge them with `vltava undelete`";
+
+    if let Some(kept) = names(false) {
+        out.add(Weight::Refuses, format!("Apache Kafka would remove {kept} for good: {fix}"));
+    }
+    if let Some(kept) = names(true) {
+        let text = format!(
+            "Apache Kafka removes {kept} for good, and lists any group offsets of them under the \
+             topic deleted:ID until those expire. To avoid that, first {fix}"
+        );
+        out.add(Weight::Changes, text);
+    }
+}
+
 /// Whether a partition of `__consumer_offsets` has an offset commit of version 4, as earlier versions of
 /// Vltava wrote at every feature level.
 fn has_new_offsets(fs: &dyn Fs, partition_dir: &Path) -> io::Result<bool> {
@@ -299,18 +321,7 @@ impl StoppedNode<'_> {
         }
         judge_reverts(&found.image, out);
         let management = found.image.management();
-        let kept: Vec<_> =
-            management.deleted().values().map(|k| k.topic.name.to_string()).collect();
-        if !kept.is_empty() {
-            let kept = some("deleted topic", &kept);
-            out.add(
-                Weight::Refuses,
-                format!(
-                    "Apache Kafka would remove {kept} for good. Start the cluster, and restore or \
-                 purge them with `vltava undelete`"
-                ),
-            );
-        }
+        judge_deleted(&found.image, out);
         if !management.moves().is_empty() || management.leaving().next().is_some() {
             out.add(
                 Weight::Changes,

@@ -35,7 +35,7 @@ use crate::{
     tier::{
         Tier,
         backup_driver::{backup_of, inherited_retention, stamped},
-        disk_driver::Disk,
+        disk_driver::{Disk, Site},
     },
     wire::{
         api::{
@@ -68,12 +68,14 @@ fn describe(Failure { code, message }: Failure) -> String {
 
 /// The service of `broker`, if it has a bucket. It must be run.
 #[must_use]
-pub fn service(broker: &Arc<Broker>) -> Option<Arc<Service>> {
+pub fn service(broker: &Arc<Broker>, host_name: String) -> Option<Arc<Service>> {
     let tier = Arc::clone(broker.replicas.tiered.tier.get()?);
-    if let Some(dir) = broker.replicas.dirs().first()
-        && let Some(disk) = Disk::of(&**dir.log_dir.fs(), dir.log_dir.path(), dir.id)
-    {
-        _ = tier.disk.set(disk);
+    if let Some(dir) = broker.replicas.dirs().first() {
+        let (fs, path, id) = (&**dir.log_dir.fs(), dir.log_dir.path(), dir.id);
+        _ = tier.site.set(Site { id, host_name, device: fs.device(path) });
+        if let Some(disk) = Disk::of(fs, path, id) {
+            _ = tier.disk.set(disk);
+        }
     }
 
     let host = OfBroker {

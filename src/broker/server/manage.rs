@@ -38,8 +38,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
                 ..Default::default()
             };
         }
-        let blockers = check_unregister(&node.image(), NodeId(r.node)).into_iter().collect();
-        return ManageResponse { blockers, ..Default::default() };
+        return check_unregister(&node.image(), NodeId(r.node));
     }
 
     let command = Command::Manage(pb::Manage {
@@ -90,9 +89,12 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
     }
 }
 
-/// Why an undelete needs `broker`. It names no topic, as ACLs may hide those from the caller.
-fn check_unregister(image: &Image, broker: NodeId) -> Option<String> {
-    image.brokers().get(broker)?;
+/// The deleted topics whose undelete needs `broker`. Those that are kept by choice are a blocker,
+/// which names none, as ACLs may hide them from the caller.
+fn check_unregister(image: &Image, broker: NodeId) -> ManageResponse {
+    if image.brokers().get(broker).is_none() {
+        return ManageResponse::default();
+    }
     let management = image.management();
     let is_sole_holder = |p: &PartitionRegistration| {
         // A broker that is down may never return, and its disk is in an unknown state.
@@ -113,10 +115,20 @@ fn check_unregister(image: &Image, broker: NodeId) -> Option<String> {
     };
 
     let deleted = management.deleted().values();
-    let count = deleted.filter(|kept| kept.partitions.iter().any(|p| is_sole_holder(p))).count();
-    (count > 0).then(|| {
+    let needed: Vec<_> =
+        deleted.filter(|kept| kept.partitions.iter().any(|p| is_sole_holder(p))).collect();
+    let count = needed.iter().filter(|kept| !kept.topic.is_default).count();
+    let blocker = (count > 0).then(|| {
         format!("no other active broker has a complete replica of {count} deleted topic(s)")
-    })
+    });
+    let deleted = needed
+        .iter()
+        .map(|kept| RestorableTopic { name: kept.topic.name.to_string(), ..Default::default() });
+    ManageResponse {
+        blockers: blocker.into_iter().collect(),
+        deleted: deleted.collect(),
+        ..Default::default()
+    }
 }
 
 fn directories(

@@ -202,8 +202,8 @@ impl Changes {
             self.lines.push(match delta.image().topics().by_id(*id) {
                 Some(topic) => format!("Restored the deleted topic {name} as {}", topic.name),
                 None => format!(
-                    "Purged the deleted topic {name} (id {id}): it expired, an operator asked, or \
-                     a disk is over 90 % full"
+                    "Purged the deleted topic {name} (id {id}): it expired, an operator asked, a \
+                     disk is over 90 % full, or too many are kept"
                 ),
             });
         }

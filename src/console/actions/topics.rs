@@ -85,7 +85,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/topics",
         needs: Needs::TopicOrCluster(Operation::Delete),
         fields: &[TOPIC],
-        danger: Some("This is final unless the cluster sets vltava.topic.undelete.ms."),
+        danger: Some("It can be restored only for vltava.topic.undelete.ms, a day by default."),
         binding: Binding::Topic,
         has_preview: false,
         command: |q| format!("vltava topics --delete --topic {}", pattern(q)),

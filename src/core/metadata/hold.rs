@@ -23,7 +23,7 @@
 //! set it. Raising each topic's retention instead would lose the values that the operator has to
 //! review.
 
-use super::{ConfigResource, Image, Record};
+use super::{ConfigResource, Image, Record, management::DeletedTopic};
 
 /// The cluster-wide dynamic config.
 pub const KEY: &str = "vltava.deletion.hold";
@@ -48,11 +48,18 @@ pub fn record() -> Record {
 }
 
 impl Image {
-    /// Whether a nearly full disk may purge deleted topics before they expire, unless the hold is on.
+    /// Whether a nearly full disk may purge `topic` before it expires, unless the hold is on.
+    #[must_use]
+    pub fn may_purge_early(&self, topic: &DeletedTopic) -> bool {
+        let key = "vltava.topic.undelete.purge.early";
+        let value = self.configs().value(&ConfigResource::all_brokers(), key);
+        if value.is_some() { is_on(value) } else { topic.is_default }
+    }
+
+    /// Whether that applies to any deleted topic.
     #[must_use]
     pub fn purges_early(&self) -> bool {
-        let key = "vltava.topic.undelete.purge.early";
-        is_on(self.configs().value(&ConfigResource::all_brokers(), key))
+        self.management().deleted().values().any(|kept| self.may_purge_early(&kept.topic))
     }
 
     /// Whether automatic deletion is on hold.

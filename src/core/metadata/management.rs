@@ -103,6 +103,8 @@ pub struct DeletedTopic {
     pub deleted_ms: i64,
     /// When it is purged.
     pub expires_ms: i64,
+    /// It is kept only by default, so it gives way to a full disk and holds up no operation.
+    pub is_default: bool,
 }
 
 /// A change of [`Management`].

@@ -52,6 +52,7 @@ pub(super) fn to_pb(record: &ManagementRecord) -> Kind {
                 configs: topic.configs.iter().map(config).collect(),
                 deleted_ms: topic.deleted_ms,
                 expires_ms: topic.expires_ms,
+                is_default: topic.is_default,
             })
         }
         ManagementRecord::DeletedPartition(p) => Kind::DeletedPartition(partition_to_pb(p)),
@@ -95,5 +96,24 @@ pub(super) fn deleted_from_pb(r: pb::DeletedTopic) -> Result<ManagementRecord, R
         configs: Arc::new(r.configs.into_iter().map(|c| (c.key, c.value)).collect()),
         deleted_ms: r.deleted_ms,
         expires_ms: r.expires_ms,
+        is_default: r.is_default,
     })))
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn a_deleted_topic_is_kept_by_default_only_with_the_field_of_format_16() {
+        let old = [&[0x0a, 16][..], &[7; 16], b"\x12\x01t\x20\x01\x28\x02"].concat();
+        let new = [&old[..], b"\x30\x01"].concat();
+        for (sample, is_default) in [(old, false), (new, true)] {
+            let record = deleted_from_pb(pb::DeletedTopic::decode(&sample[..]).unwrap()).unwrap();
+            let ManagementRecord::DeletedTopic(topic) = record else { panic!("{record:?}") };
+            assert_eq!((&*topic.name, topic.expires_ms, topic.is_default), ("t", 2, is_default));
+        }
+    }
 }

@@ -49,7 +49,7 @@ fn findings(dir: &DirectorySpace) -> Vec<Finding> {
         out.push(Finding::new(
             format!("{usage}: at {PURGE_PERCENT} % free, deleted topics are purged on all brokers"),
             "restore those that you need (vltava undelete), or free some space. To prevent the \
-             purge, unset vltava.topic.undelete.purge.early",
+             purge, set vltava.topic.undelete.purge.early=false",
         ));
     } else if purge_is_near(space, dir.deleted_bytes.max(0).unsigned_abs()) {
         out.push(Finding::new(

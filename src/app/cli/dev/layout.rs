@@ -200,6 +200,7 @@ impl Layout<'_> {
             "default.replication.factor={replicas}\n\
              min.insync.replicas={min_isr}\n\
              group.initial.rebalance.delay.ms=0\n\
+             vltava.topic.undelete.ms=0\n\
              offsets.topic.replication.factor={replicas}\n"
         );
         for topic in ["transaction.state.log", "share.coordinator.state.topic"] {

@@ -15,7 +15,7 @@ use crate::{
 
 impl CommandContext<'_> {
     pub(in crate::controller) fn delete_topics(&mut self, c: &pb::DeleteTopics) -> Outcome {
-        let mut seen = BTreeSet::new();
+        let (mut seen, before) = (BTreeSet::new(), self.image().management().clone());
         let mut topics = Vec::with_capacity(c.topic_ids.len());
         for bytes in c.topic_ids.iter().filter(|b| seen.insert(uuid_of(b))) {
             let id = uuid_of(bytes);
@@ -26,6 +26,7 @@ impl CommandContext<'_> {
             let (error, error_message) = error_fields(&result);
             topics.push(pb::DeleteTopicResult { topic_id: bytes.clone(), error, error_message });
         }
+        self.bound_deleted(&before);
         Outcome::submit(0, None, SubmitBody::DeleteTopics(pb::DeleteTopicsReply { topics }))
     }
 

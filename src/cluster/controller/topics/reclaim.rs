@@ -1,4 +1,5 @@
-//! Early purges of deleted topics, for a file system that is nearly full. They are off by default.
+//! Early purges of deleted topics, for a file system that is nearly full, and for a bound on
+//! their number. Unless a config says otherwise, they take only topics that are kept by default.
 //!
 //! A purge cannot be undone and takes the topic from every broker, so it is the last step of the
 //! order in `log/dir/space`. It frees enough at once, spares every topic that it does not need, and is
@@ -10,9 +11,16 @@ use std::collections::BTreeMap;
 use crate::{
     base::{Uuid, ports::Space, space::choose},
     controller::context::{CommandContext, uuid_of},
-    metadata::management::ManagementRecord,
+    metadata::management::{Management, ManagementRecord, Retained},
     pb::controller as pb,
 };
+
+/// Each costs metadata and a directory on its brokers, also if it is empty and so fills no disk.
+const DEFAULT_PARTITIONS_MAX: usize = 10_000;
+
+fn kept_by_default(management: &Management) -> impl Iterator<Item = &Retained> {
+    management.deleted().values().filter(|kept| kept.topic.is_default)
+}
 
 /// A deleted topic with bytes on the file system. The order is by age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +31,29 @@ struct Candidate {
 }
 
 impl CommandContext<'_> {
+    /// Purges the oldest topics that were kept by default `before` a request, if it has exceeded
+    /// [`DEFAULT_PARTITIONS_MAX`]. It frees no more than the request has added, and none of that: a
+    /// mistaken deletion of all topics must stay reversible.
+    pub(super) fn bound_deleted(&mut self, before: &Management) {
+        let partitions =
+            |all| kept_by_default(all).map(|kept| kept.partitions.len()).sum::<usize>();
+        let allowed = partitions(before).max(DEFAULT_PARTITIONS_MAX);
+        let mut excess = partitions(self.image().management()).saturating_sub(allowed);
+        if excess == 0 || self.image().holds_deletion() {
+            return;
+        }
+
+        let mut oldest: Vec<_> = kept_by_default(before).collect();
+        oldest.sort_by_key(|kept| kept.topic.deleted_ms);
+        for kept in oldest {
+            self.draft.push(ManagementRecord::ForgetDeletedTopic(kept.topic.id).into());
+            excess = excess.saturating_sub(kept.partitions.len());
+            if excess == 0 {
+                break;
+            }
+        }
+    }
+
     /// Purges deleted topics for those of one broker's `dirs` that are nearly full.
     pub(in crate::controller) fn reclaim(&mut self, dirs: &[pb::DirUsage]) {
         if self.image().holds_deletion() || !self.image().purges_early() {
@@ -48,6 +79,7 @@ impl CommandContext<'_> {
             for topic in dir.deleted.iter().filter(|topic| topic.bytes > 0) {
                 let id = uuid_of(&topic.topic_id);
                 match self.image().management().deleted().get(&id) {
+                    Some(kept) if !self.image().may_purge_early(&kept.topic) => {}
                     Some(kept) => {
                         let new = Candidate { deleted_ms: kept.topic.deleted_ms, id, bytes: 0 };
                         let known = topics.entry(id).or_insert(new);

@@ -2,6 +2,10 @@
 //! brokers keep the logs, and coordinators the offsets, for as long as the metadata lists the topic
 //! as deleted.
 //!
+//! While that key is unset, topics are kept *by default*, which must cost nobody an operation: no
+//! deletion fails for it, such a topic holds up no decommission or rollback, and `reclaim` purges it
+//! when space runs short.
+//!
 //! # Undelete
 //! The metadata keeps the topic's configs and partitions (`controller/topics/undelete`). Brokers
 //! *trash* its logs: closed, and renamed like any deleted log but with the topic id
@@ -62,7 +66,8 @@ fn resume_reassignment(old: &PartitionRegistration, state: &mut PartitionRegistr
 
 impl CommandContext<'_> {
     pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), ApiError> {
-        let (id, keep_ms) = (topic.id, self.policy().undelete_ms);
+        let (id, policy) = (topic.id, self.policy());
+        let (keep_ms, is_default) = (policy.undelete_ms, false);
         let configs = self.image().configs().topic(&topic.name);
         super::protected::forbid(&configs, "delete it")?;
         self.check_deletion_policy(&topic.name)?;
@@ -70,15 +75,19 @@ impl CommandContext<'_> {
         if configs.contains_key(ORIGIN) {
             self.sessions.copy_removed(id, self.draft.image());
         }
-        if keep_ms == 0 || INTERNAL_TOPICS.contains(&&*topic.name) || configs.contains_key(ORIGIN) {
+        let is_final = keep_ms == 0
+            || INTERNAL_TOPICS.contains(&&*topic.name)
+            || configs.contains_key(ORIGIN)
+            || (is_default && self.management_unsupported().is_some());
+        if is_final {
             self.draft.push(Record::RemoveTopic { id });
             return Ok(());
         }
         let (name, deleted_ms) = (Arc::clone(&topic.name), self.now.wall_ms);
         let expires_ms = deleted_ms.saturating_add(keep_ms);
-        let kept = Arc::new(DeletedTopic { id, name, configs, deleted_ms, expires_ms });
+        let kept = Arc::new(DeletedTopic { id, name, configs, deleted_ms, expires_ms, is_default });
         let records = vec![ManagementRecord::DeletedTopic(kept).into(), Record::RemoveTopic { id }];
-        let what = "Deletions under vltava.topic.undelete.ms (unset it to delete for good)";
+        let what = "Deletions under vltava.topic.undelete.ms (set it to 0 to delete for good)";
         self.write_gated(RECORDS_VERSION_MANAGEMENT, what, records)
     }
 
