@@ -308,7 +308,8 @@ class Cluster:
                  "advertised.listeners": mine, "log.dirs": str(node.data)}
         if node.broker:
             keys |= {"offsets.topic.replication.factor": copies,
-                     "transaction.state.log.replication.factor": copies}
+                     "transaction.state.log.replication.factor": copies,
+                     "share.coordinator.state.topic.replication.factor": copies}
         keys |= {"default.replication.factor": copies,
                  "min.insync.replicas": "2" if count >= 3 else "1"}
         keys |= changes

@@ -163,6 +163,9 @@ class Vltava:
             "advertised.listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
             "controller.quorum.voters": f"{keys['node.id']}@127.0.0.1:{self.controller_port}",
             "log.dirs": str(self.log_dir), "offsets.topic.replication.factor": "1",
+            # Releases up to 0.6.0, which this also starts, default to three replicas.
+            "transaction.state.log.replication.factor": "1", "transaction.state.log.min.isr": "1",
+            "share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1",
         }
         self.config.write_text("".join(f"{k}={v}\n" for k, v in keys.items()))
 
