@@ -63,6 +63,23 @@ impl TopicPattern {
     }
 }
 
+/// `text` with the dots escaped in each alternative that is a plain name, for commands that change
+/// or delete: `pay.v1` must not select `pay-v1`. Whether `pay.v1` exists plays no part, or the
+/// second run of a deletion would take the other topic.
+#[must_use]
+pub fn escape_names(text: &str) -> String {
+    let mut depth = 0;
+    let alternatives = text.split(|next| {
+        depth += i32::from("([".contains(next)) - i32::from(")]".contains(next));
+        next == '|' && depth == 0
+    });
+    let escape = |part: &str| match part.contains(|next| r"\^$?*+()[]{}".contains(next)) {
+        true => part.to_owned(),
+        false => part.replace('.', r"\."),
+    };
+    alternatives.map(escape).collect::<Vec<_>>().join("|")
+}
+
 impl fmt::Debug for TopicPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.text.fmt(f)
@@ -90,6 +107,14 @@ mod tests {
             assert_eq!(Vec::from_iter(found).join(" "), want, "{pattern}");
         }
         assert!(TopicPattern::parse("a)(b").unwrap_err().contains("invalid pattern a)(b"));
+    }
+
+    #[test]
+    fn only_plain_names_are_escaped() {
+        assert_eq!(escape_names("pay.v1|tmp.*|a.b@c.d"), r"pay\.v1|tmp.*|a\.b@c\.d");
+        for pattern in [r"pay\.v1", "pay.v[12]", "x(a|.|b)", "^a.b$", ""] {
+            assert_eq!(escape_names(pattern), pattern);
+        }
     }
 
     #[test]

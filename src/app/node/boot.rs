@@ -556,6 +556,7 @@ fn policy(config: &ServerConfig, world: &World) -> Policy {
         throttle: c.balancer_throttle.unsigned_abs(),
         dead_broker_ms: c.balancer_dead_broker_ms,
         undelete_ms: c.undelete_ms,
+        is_undelete_default: config.layers.given("vltava.topic.undelete.ms").is_none(),
         trusts_witnesses: witness_driver::is_enabled(config),
         history_id: Some(world.entropy.uuid()),
     }

@@ -24,7 +24,7 @@ use crate::{
     pb::backup::{Link, Partition},
     tier::{
         TierError, backup_driver::ReadError, hold::Kept, names::PartitionPrefix,
-        rebuild_driver::Wanted,
+        ownership::holds_objects, rebuild_driver::Wanted,
     },
 };
 
@@ -267,7 +267,7 @@ impl Service {
 
         // Again with each audit, for the uploads that have landed late.
         let oldest = point.header.oldest;
-        if (oldest > housekeeping.swept || is_due) && !self.host.image().holds_deletion() {
+        if (oldest > housekeeping.swept || is_due) && !holds_objects(&self.host.image()) {
             housekeeping.swept = 0;
             self.sweep(Keep::From(oldest)).await?;
             housekeeping.swept = oldest;

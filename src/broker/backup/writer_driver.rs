@@ -27,7 +27,10 @@ use crate::{
         Change, Empty, Header, Leadership, Prepare, Request, Upload, change, request::Step,
         response::Kind,
     },
-    tier::{NotOwner, backup_driver::ReadError, keeper_driver::awaits_token_for_points},
+    tier::{
+        NotOwner, backup_driver::ReadError, keeper_driver::awaits_token_for_points,
+        ownership::holds_objects,
+    },
 };
 
 /// Below the time after which a broker leaves a silent round.
@@ -291,7 +294,7 @@ impl Service {
 
         let uploaded_bytes = collected.uploads.values().flatten().map(|up| up.bytes).sum();
         let now = self.host.image();
-        let is_held = now.holds_deletion();
+        let is_held = holds_objects(&now);
         let draft = Draft {
             header: Header {
                 number,

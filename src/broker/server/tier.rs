@@ -34,6 +34,7 @@ use crate::{
         NotOwner, Tier,
         hold::MAY_BE_IN_POINTS,
         keeper_driver::{Claim, Keeper},
+        ownership::{MOVED_NOTICE, has_moved},
     },
     wire::tier::{TierRequest, TierResponse, TieredTopic, action},
 };
@@ -277,6 +278,7 @@ async fn check(
     if probes && request.execute {
         response.notes.extend(tier.write_nonce(nonce).await.map_err(|e| e.to_string())?);
         response.has_written = true;
+        response.problems.extend(has_moved(image.tiers()).then(|| MOVED_NOTICE.to_owned()));
         report_headless(broker, caller, tier, response).await?;
     } else if probes {
         tier.probe().await.map_err(|e| e.to_string())?;

@@ -238,6 +238,9 @@ impl Tier {
         // Not by the time, which may go back.
         let number = all.iter().filter_map(|name| name.parse::<u64>().ok()).max().unwrap_or(0);
         self.put_sealed(&format!("{METADATA}/{:020}", number.saturating_add(1)), backup).await?;
+        if self.has_moved.load(std::sync::atomic::Ordering::Relaxed) {
+            return Ok(());
+        }
         self.store
             .delete(
                 all.iter().rev().skip(KEPT - 1).map(|name| format!("{METADATA}/{name}")).collect(),

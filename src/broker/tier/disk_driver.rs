@@ -6,8 +6,10 @@
 //! that are restored in place replace the original, and a volume moves with its container.
 //!
 //! Directories are identified by their birth times, since some file systems number their inodes at
-//! each mount. Host names and addresses change at ordinary restarts. What is unknown is no copy, as
-//! a wrong verdict stops the uploads. A block-level snapshot looks just like its original.
+//! each mount. What is unknown is no copy, as a wrong verdict stops the uploads.
+//!
+//! A block-level snapshot has the birth times of its original, and differs only in its [`Site`]. That
+//! also changes when a pod or a disk moves, so it stops only the deletions.
 
 use std::path::Path;
 
@@ -18,6 +20,31 @@ use crate::{
 };
 
 const DISKS: &str = "vltava/disks";
+const SITES: &str = "vltava/sites";
+
+/// The host and the device of a log directory.
+#[derive(Debug)]
+pub(crate) struct Site {
+    /// The directory's.
+    pub(crate) id: Uuid,
+    pub(crate) host_name: String,
+    pub(crate) device: Option<u64>,
+}
+
+impl Site {
+    fn name(&self) -> String {
+        format!("{SITES}/{}", self.id)
+    }
+
+    /// Pods in two namespaces can have one host name, but not one `advertised` host.
+    fn content(&self, advertised: &str) -> String {
+        format!("{} {advertised} {}\n", self.host_name, self.device.unwrap_or(0))
+    }
+
+    fn differs_from(&self, advertised: &str, recorded: &str) -> bool {
+        recorded.ends_with('\n') && recorded != self.content(advertised)
+    }
+}
 
 /// Where a log directory is.
 #[derive(Debug)]
@@ -58,18 +85,34 @@ impl Disk {
 }
 
 impl Tier {
-    pub(super) async fn put_disk(&self, disk: &Disk) -> Result<(), StoreError> {
+    /// Records what is known of this broker's log directory.
+    pub(super) async fn put_disk(&self, advertised: &str) -> Result<(), StoreError> {
+        if let Some(site) = self.site.get() {
+            self.store.put(&site.name(), site.content(advertised).into()).await?;
+        }
+        let Some(disk) = self.disk.get() else { return Ok(()) };
         self.store.put(&disk.name(), disk.content().into()).await
+    }
+
+    /// The text of the object `name`. It is empty if that is missing or corrupt.
+    async fn recorded(&self, name: &str) -> Result<String, StoreError> {
+        match self.store.get(name, None).await {
+            Ok(content) => Ok(str::from_utf8(&content).unwrap_or_default().to_owned()),
+            Err(failed) if failed.is_request_failure() => Err(failed),
+            Err(_) => Ok(String::new()),
+        }
+    }
+
+    /// Whether this broker's directory has last used the bucket from another host or device.
+    pub(super) async fn is_disk_moved(&self, advertised: &str) -> Result<bool, StoreError> {
+        let Some(site) = self.site.get() else { return Ok(false) };
+        Ok(site.differs_from(advertised, &self.recorded(&site.name()).await?))
     }
 
     /// Whether this broker runs on a copy of the directory that has last used the bucket.
     pub(super) async fn is_disk_copied(&self) -> Result<bool, StoreError> {
         let Some(disk) = self.disk.get() else { return Ok(false) };
-        match self.store.get(&disk.name(), None).await {
-            Ok(recorded) => Ok(str::from_utf8(&recorded).is_ok_and(|text| disk.is_copy_of(text))),
-            Err(failed) if failed.is_request_failure() => Err(failed),
-            Err(_) => Ok(false),
-        }
+        Ok(disk.is_copy_of(&self.recorded(&disk.name()).await?))
     }
 }
 
@@ -91,6 +134,22 @@ mod tests {
         assert!(!disk("9.1", "2.0/my data").is_copy_of(&recorded), "restored in place");
         assert!(!disk("5.1", "8.0/my data").is_copy_of(&recorded), "in a new container");
         assert!(!disk("9.1", "8.0/my data").is_copy_of("5.1 2"), "a truncated object");
+    }
+
+    #[test]
+    fn another_host_or_device_differs_from_the_sample_of_format_16() {
+        let sample = include_str!("../../../tests/golden/format-16.site");
+        let site = |host_name: &str, device| Site {
+            id: Uuid::ZERO,
+            host_name: host_name.into(),
+            device: Some(device),
+        };
+
+        assert!(!site("kafka-0", 2064).differs_from("kafka-0.prod.svc", sample));
+        assert!(site("kafka-0", 2064).differs_from("kafka-0.test.svc", sample));
+        assert!(site("kafka-0", 2080).differs_from("kafka-0.prod.svc", sample));
+        assert!(site("drill", 2064).differs_from("kafka-0.prod.svc", sample));
+        assert!(!site("drill", 2064).differs_from("drill", "kafka-0 ka"), "a truncated object");
     }
 
     #[test]

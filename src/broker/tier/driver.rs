@@ -14,8 +14,15 @@ use tokio::{
 };
 
 use super::{
-    Pace, cache, disk_driver::Disk, failures::Failures, hold::Kept, names::WriterTag, owner_driver,
-    ownership::Watch, points_driver::Points, read_driver,
+    Pace, cache,
+    disk_driver::{Disk, Site},
+    failures::Failures,
+    hold::Kept,
+    names::WriterTag,
+    owner_driver,
+    ownership::Watch,
+    points_driver::Points,
+    read_driver,
 };
 use crate::{
     base::{
@@ -104,6 +111,8 @@ pub struct Tier {
     pub(crate) backup: OnceLock<Weak<dyn Points>>,
     /// This broker's first log directory, if it can be identified.
     pub(crate) disk: OnceLock<Disk>,
+    /// Where that directory is.
+    pub(crate) site: OnceLock<Site>,
     pub(super) settings: Settings,
     /// `vltava.remote.storage.decryption.keys`. Unset if there are none.
     pub(super) decryption_keys: OnceLock<Vec<Secret>>,
@@ -114,6 +123,8 @@ pub struct Tier {
     pub(super) ownership: tokio::sync::Mutex<Option<owner_driver::Check>>,
     /// Of the token in the last check of the owner, which precedes every write.
     pub(super) writer: blocking::Mutex<Option<WriterTag>>,
+    /// Whether that token is marked as moved.
+    pub(super) has_moved: AtomicBool,
     /// Set on a broker whose cluster has a keeper.
     pub(super) broker_epoch: OnceLock<watch::Receiver<i64>>,
     pub(super) heartbeats: blocking::Mutex<Option<Watch>>,
@@ -171,6 +182,8 @@ impl Tier {
             kept: blocking::Mutex::default(),
             backup: OnceLock::new(),
             disk: OnceLock::new(),
+            site: OnceLock::new(),
+            has_moved: AtomicBool::default(),
             decryption_keys: OnceLock::new(),
             read_only: AtomicBool::default(),
             round_failures: blocking::Mutex::default(),

@@ -14,8 +14,8 @@ use super::{
     names::PartitionPrefix,
     owner_driver::{Owner, owner_name, ownership},
     ownership::{
-        Liveness, Ownership, PERIOD_MS_MAX, Token, TokenState, Watch, heartbeat, parse_heartbeat,
-        silence_ms,
+        Liveness, MOVED_NOTICE, Ownership, PERIOD_MS_MAX, Token, TokenState, Watch, heartbeat,
+        parse_heartbeat, silence_ms, unique_id,
     },
 };
 use crate::{
@@ -213,6 +213,19 @@ impl Keeper<'_> {
         self.tier.broker_epoch.get().map_or(-1, |epoch| *epoch.borrow())
     }
 
+    fn advertised_host<'a>(&self, image: &'a Image) -> &'a str {
+        let endpoint = image.brokers().get(self.node).and_then(|me| me.endpoints.first());
+        endpoint.map_or("", |endpoint| &endpoint.host)
+    }
+
+    /// Whether the successor of `token` is marked as moved. A covered broker has run since the
+    /// token was made, and for recovered metadata an operator has said that this is the cluster.
+    async fn has_moved(&self, image: &Image, token: Token<'_>) -> Result<bool, StoreError> {
+        let is_known = self.epoch() <= token.covers || token.state() == TokenState::Recovered;
+        Ok(token.is_moved()
+            || (!is_known && self.tier.is_disk_moved(self.advertised_host(image)).await?))
+    }
+
     async fn commit(&self, image: &Image, token: Token<'_>) -> Result<(), TierError> {
         let change = pb::ChangeBucketOwner {
             broker_id: self.node.0,
@@ -255,9 +268,10 @@ impl Keeper<'_> {
         old: Token<'_>,
         newest: Option<&Owner>,
         succeeded: Option<Token<'_>>,
+        is_moved: bool,
     ) -> Result<(), TierError> {
-        let unique = self.tier.entropy.uuid();
-        let id = succeeded.map_or_else(|| unique.to_string(), |last| last.successor_id(unique));
+        let unique = unique_id(self.tier.entropy.uuid(), is_moved);
+        let id = succeeded.map(|last| last.successor_id(&unique)).unwrap_or(unique);
         let generation = newest.map_or(0, |owner| owner.generation) + 1;
         let token = Token { generation, id: &id, covers: newest_epoch(image), ..old };
         self.commit(image, token).await?;
@@ -334,7 +348,9 @@ impl Keeper<'_> {
                     self.tier.entropy.uuid().to_string()
                 });
                 let like = lineage.as_deref().map_or(token, Token::parse);
-                self.rotate(image, like, newest, succeeded.as_deref().map(Token::parse)).await?;
+                let succeeded = succeeded.as_deref().map(Token::parse);
+                let is_moved = self.has_moved(image, token).await?;
+                self.rotate(image, like, newest, succeeded, is_moved).await?;
             }
             Action::Publish => self.publish(token, newest).await?,
             Action::Beat => self.beat(token).await?,
@@ -365,7 +381,9 @@ impl Keeper<'_> {
 
     /// Records this broker's disk whenever the cluster owns the bucket with a new lineage.
     async fn record_disk(&self) {
-        let Some(disk) = self.tier.disk.get() else { return };
+        if self.tier.site.get().is_none() {
+            return;
+        }
         let mut recorded = String::new();
         while !self.tier.is_read_only() {
             sleep(RECORD_EVERY).await;
@@ -377,8 +395,11 @@ impl Keeper<'_> {
             if is_covered
                 && token.lineage != recorded
                 && self.tier.check_owner(image.tiers()).await.is_ok()
-                && self.tier.put_disk(disk).await.is_ok()
+                && self.tier.put_disk(self.advertised_host(&image)).await.is_ok()
             {
+                if token.is_moved() {
+                    tracing::warn!("Tiered storage: {MOVED_NOTICE}");
+                }
                 recorded = token.lineage.to_owned();
             }
         }
@@ -469,7 +490,20 @@ impl Keeper<'_> {
         if found == Ownership::Owner
             && (is_covered || !tier.is_disk_copied().await.map_err(text)?)
         {
-            return Ok(Claim::Done(format!("This cluster already owns {url}.")));
+            if !self.has_moved(&image, token).await.map_err(text)? {
+                return Ok(Claim::Done(format!("This cluster already owns {url}.")));
+            }
+            // It is the writer already, so its lineage stays, and with that its restore points.
+            if is_covered {
+                return match self.rotate(&image, token, newest.as_ref(), None, false).await {
+                    Ok(()) => {
+                        tracing::warn!("An operator has claimed {url} for this cluster");
+                        Ok(Claim::Done(format!("This cluster now owns {url}, and deletes again.")))
+                    }
+                    Err(TierError::Conflict(_)) => Ok(Claim::Watching),
+                    Err(e) => Err(text(e)),
+                };
+            }
         }
         if !force {
             if !self.has_segments_of(image.tiers()).await? {
@@ -507,7 +541,7 @@ impl Keeper<'_> {
             }
         }
         let lineage = tier.entropy.uuid().to_string();
-        match self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await {
+        match self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None, false).await {
             // The keeper's watch ends with this one, and it has replaced the token first.
             Err(TierError::Conflict(_)) => return Ok(Claim::Watching),
             rotated => rotated.map_err(text)?,

@@ -1,10 +1,12 @@
 //! The objects of `vltava/owner`, and the check before every write and deletion. The rules are in
 //! `ownership`.
 
+use std::sync::atomic::Ordering;
+
 use super::{
     NotOwner, Tier,
     names::WriterTag,
-    ownership::{Ownership, Token, TokenState},
+    ownership::{MOVED_NOTICE, Ownership, Token, TokenState, has_moved},
 };
 use crate::{
     base::Mono,
@@ -208,6 +210,7 @@ impl Tier {
         let (requested, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
         *self.writer.lock() =
             token.as_ref().map(|t| WriterTag::of_lineage(Token::parse(t).lineage));
+        self.has_moved.store(has_moved(tiers), Ordering::Relaxed);
         let mut last = self.ownership.lock().await;
         let known = last.take().filter(|check| check.token == token);
         let check = match known {
@@ -257,9 +260,15 @@ impl Tier {
         }
     }
 
-    /// Whether it may delete. A full store rejects the object of a new token too, and only
-    /// deletions end that.
+    /// Whether it may delete.
     pub(crate) async fn check_deleter(&self, tiers: &Tiers) -> Result<(), NotOwner> {
+        self.check_surveyor(tiers).await?;
+        if has_moved(tiers) { Err(NotOwner::Denied(MOVED_NOTICE.to_owned())) } else { Ok(()) }
+    }
+
+    /// Whether it may survey the objects, which precedes uploads and deletions. A full store
+    /// rejects the object of a new token too, and only deletions end that.
+    pub(crate) async fn check_surveyor(&self, tiers: &Tiers) -> Result<(), NotOwner> {
         match self.check(tiers).await? {
             (Ownership::Owner, _) | (_, true) => Ok(()),
             (_, false) => Err(NotOwner::Waiting),

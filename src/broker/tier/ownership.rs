@@ -18,6 +18,8 @@
 //!   token distinguishes an emptied bucket from one that has rejected the first write.
 //! - A copy that starts while the original is down is known by its directory (`disk_driver`). One
 //!   that is not replaces the token, which the original notices.
+//! - A snapshot on another host or device looks like a disk that has moved. Both go on uploading,
+//!   under tokens that are marked as *moved*, and delete nothing until an operator's claim.
 //! - A cluster that starts from old disks finds a newer backup of its metadata, and stops too.
 //! - No clocks are compared: a heartbeat states its period, and is silent if it does not change.
 //!
@@ -28,7 +30,10 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::base::Mono;
+use crate::{
+    base::{Mono, Uuid},
+    metadata::{Image, tiers::Tiers},
+};
 
 /// The longest period of a heartbeat.
 pub(crate) const PERIOD_MS_MAX: i64 = 10_000;
@@ -38,6 +43,28 @@ const RECOVERED: &str = "recovered";
 const BEHIND: &str = "behind";
 /// In an id, between its unique part and that of the token which it succeeds.
 const SUCCEEDS: char = '~';
+/// Begins the id of a token that is marked as moved. To 0.6.0 it is part of the unique id.
+const MOVED: &str = "moved+";
+/// What such a token means, and the fix.
+pub const MOVED_NOTICE: &str = "this cluster has started on another host or device, as a disk \
+    snapshot of it would, so it uploads but deletes nothing from the bucket. If it has only moved, \
+    run `vltava bucket claim`; if it is a copy, set vltava.remote.storage.read.only=true";
+
+/// Whether the cluster must delete nothing from its bucket before a claim.
+#[must_use]
+pub fn has_moved(tiers: &Tiers) -> bool {
+    tiers.owner().is_some_and(|token| Token::parse(token).is_moved())
+}
+
+/// Whether nothing is deleted from the bucket automatically.
+pub(crate) fn holds_objects(image: &Image) -> bool {
+    image.holds_deletion() || has_moved(image.tiers())
+}
+
+/// The unique part of a new token's id.
+pub(super) fn unique_id(random: Uuid, is_moved: bool) -> String {
+    format!("{}{random}", if is_moved { MOVED } else { "" })
+}
 
 /// What a cluster's token says of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,6 +144,11 @@ impl<'a> Token<'a> {
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.state() == TokenState::Copy
+    }
+
+    /// See [`has_moved`].
+    pub(super) fn is_moved(&self) -> bool {
+        self.id.starts_with(MOVED)
     }
 
     /// Whether the bucket may never have had an owner object of this cluster.
@@ -290,6 +322,17 @@ mod tests {
         assert!(next.succeeds(&last));
         assert!(!next.succeeds(&Token::parse("a.4.z.9")) && !next.succeeds(&next));
         assert!(!next.of_copy().succeeds(&last));
+    }
+
+    #[test]
+    fn a_moved_token_of_format_16_is_an_issued_one() {
+        let moved = Token::parse("a.4.moved+AAAAAAAAAAAAAAAAAAAAAA.7");
+        assert_eq!(moved.id, unique_id(Uuid::ZERO, true));
+        assert!(moved.is_moved() && moved.state() == TokenState::Issued);
+
+        let id = moved.successor_id(unique_id(Uuid::ZERO, false));
+        let next = Token { id: &id, ..moved };
+        assert!(next.succeeds(&moved) && !next.is_moved());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Admin, AdminError, configs::Kind};
 use crate::{
     base::ErrorCode,
-    pattern::TopicPattern,
+    pattern::{TopicPattern, escape_names},
     wire::api::configs::{
         DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
     },
@@ -41,7 +41,21 @@ pub async fn configs(admin: &mut Admin, names: &[String]) -> Result<Configs, Adm
 /// # Errors
 /// `Usage` if it is none.
 pub fn filter(text: &str) -> Result<TopicPattern, AdminError> {
-    let text = text.trim().replace(',', "|").replace(' ', "");
-    let text = text.trim_matches(['"', '\'']);
+    parse(&alternatives(text))
+}
+
+/// As [`filter`], for a command that changes or deletes: a plain name selects only that topic.
+///
+/// # Errors
+/// As [`filter`].
+pub fn targets(text: &str) -> Result<TopicPattern, AdminError> {
+    parse(&escape_names(&alternatives(text)))
+}
+
+fn alternatives(list: &str) -> String {
+    list.trim().replace(',', "|").replace(' ', "").trim_matches(['"', '\'']).to_owned()
+}
+
+fn parse(text: &str) -> Result<TopicPattern, AdminError> {
     TopicPattern::parse(text).map_err(|_| AdminError::Usage(format!("{text} is an invalid regex.")))
 }

@@ -1,6 +1,6 @@
 //! The scope of `--prune`.
 
-use crate::client::pattern::TopicPattern;
+use crate::client::pattern::{TopicPattern, escape_names};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Prunable {
@@ -71,7 +71,8 @@ impl Scope {
             name
         };
         let mut depth = 0;
-        let alternatives = self.text.split(|next| {
+        let text = escape_names(&self.text);
+        let alternatives = text.split(|next| {
             depth += i32::from("([".contains(next)) - i32::from(")]".contains(next));
             next == '|' && depth == 0
         });
@@ -91,8 +92,20 @@ impl Scope {
         Ok(Self {
             kind,
             text: pattern.to_owned(),
-            pattern: TopicPattern::parse(pattern)?,
+            pattern: TopicPattern::parse(&escape_names(pattern))?,
             has_private: pattern.starts_with('_'),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plain_name_covers_only_itself() {
+        let scopes = [Scope::parse("topics=pay.v1|tmp.*").unwrap()];
+        let covers = |name| Prunable::Topics.covers(&scopes, name);
+        assert_eq!(["pay.v1", "pay-v1", "tmp-1"].map(covers), [true, false, true]);
     }
 }

@@ -131,6 +131,15 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
                  Stop its process; its disks are no longer needed{caveat}.\n"
             ))
         }
-        Some(removal) => print(&report::removal(removal)),
+        Some(removal) => {
+            if !status.deleted.is_empty() {
+                note(&format!(
+                    "WARNING: replicas of deleted topics are not moved. Keep the disks of node \
+                     {node} while you may still undelete one of those {} topics.",
+                    status.deleted.len()
+                ));
+            }
+            print(&report::removal(removal))
+        }
     })
 }

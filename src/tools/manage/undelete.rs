@@ -20,7 +20,7 @@ use crate::{
     wire::manage::{ManageRequest, RestorableTopic, action},
 };
 
-const KEPT_WHEN: &str = "Deleted topics are kept for vltava.topic.undelete.ms, which is 0 by \
+const KEPT_WHEN: &str = "Deleted topics are kept for vltava.topic.undelete.ms, which is a day by \
                          default, or until they are purged";
 
 /// Restore a deleted topic with its records, configs and group offsets. Without a topic, list those

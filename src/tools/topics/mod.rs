@@ -43,6 +43,7 @@ pub struct Arguments {
     #[command(flatten)]
     action: Action,
     /// The topic to create, alter, describe or delete. A regular expression, except with --create.
+    /// With --alter and --delete, a plain name such as pay.v1 selects only that topic.
     #[arg(long)]
     pub(super) topic: Option<String>,
     /// The topic-id to describe.
@@ -371,6 +372,19 @@ pub(super) async fn matching(
     Ok(named.into_iter().collect())
 }
 
+/// The topics to alter or delete.
+async fn targets(
+    admin: &mut Admin,
+    a: &Arguments,
+) -> Result<BTreeMap<String, MetadataResponseTopic>, AdminError> {
+    let topic = a.topic.as_deref().unwrap_or_default();
+    let pattern = admin::topics::targets(topic)?;
+    let mut found = by_name(accept(admin.visible_topics(Some(topic)).await?));
+    let selected = pattern.select(found.keys().map(String::as_str)).map_err(AdminError::Usage)?;
+    found.retain(|name, _| selected.contains(name));
+    Ok(found)
+}
+
 /// The error if a topic was named and none is there.
 pub(super) fn ensure_exists(found: bool, a: &Arguments) -> Result<(), AdminError> {
     match &a.topic {
@@ -383,7 +397,7 @@ pub(super) fn ensure_exists(found: bool, a: &Arguments) -> Result<(), AdminError
 
 async fn alter(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     let assigned = assignments(a.replica_assignment.as_deref())?;
-    let found = matching(admin, a.topic.as_deref(), false).await?;
+    let found = targets(admin, a).await?;
     ensure_exists(!found.is_empty(), a)?;
     if found.is_empty() {
         return Ok(());
@@ -409,7 +423,7 @@ async fn alter(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
 }
 
 async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
-    let found = matching(admin, a.topic.as_deref(), false).await?;
+    let found = targets(admin, a).await?;
     ensure_exists(!found.is_empty(), a)?;
     if found.is_empty() {
         return Ok(());

@@ -25,7 +25,7 @@ use crate::{
         hold::Hold,
         list::{Expiry, Summarized as _},
         names::{INDEXES, LOG, MANIFEST, PartitionPrefix},
-        ownership::Token,
+        ownership::{Token, has_moved},
         rebuild_driver::key_of,
     },
 };
@@ -176,15 +176,18 @@ impl Worker<'_> {
         backlog: &mut Backlog,
     ) -> Result<bool, TierError> {
         let now = self.tier.clock.now().mono;
+        if view.is_held || has_moved(&self.host.tiers()) {
+            return Ok(false);
+        }
         let due = backlog.garbage.iter().take_while(|(at, _)| *at <= now).count();
-        if due > 0 && !view.is_held {
+        if due > 0 {
             self.check_deleter().await?;
             let names: Vec<_> =
                 backlog.garbage.iter().take(due).flat_map(|(_, names)| names).cloned().collect();
             self.delete(head, &names, Reason::DroppedFromHead { sequence: head.sequence }).await?;
             backlog.garbage.drain(..due);
         }
-        if view.is_held || backlog.survey_at.is_none_or(|at| at > now) {
+        if backlog.survey_at.is_none_or(|at| at > now) {
             return Ok(false);
         }
         let changed = self.survey(view, head, backlog, true).await?;

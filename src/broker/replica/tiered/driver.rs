@@ -26,7 +26,7 @@ use crate::{
     },
     pb::{controller as pb, controller::submit_request::Command, tier::PartitionHead},
     replica::table::ReplicaTable,
-    tier::{Tier, TierError, hold::Hold, keeper_driver::submit},
+    tier::{Tier, TierError, hold::Hold, keeper_driver::submit, ownership::holds_objects},
 };
 
 /// Steps that run at a time in each lane.
@@ -184,7 +184,7 @@ impl TierDriver {
         if let Some(head) =
             image.tiers().heads().get(&key).filter(|_| lane == Lane::Copy && is_gone(&image, key))
         {
-            let is_due = !image.holds_deletion() && runs_cleanup(&image, self.table.node_id);
+            let is_due = !holds_objects(&image) && runs_cleanup(&image, self.table.node_id);
             let done = if is_due { self.purge(&worker, head).await } else { Ok(()) };
             return done
                 .map(|()| false)

@@ -245,7 +245,7 @@ impl Worker<'_> {
         backlog: &mut Backlog,
         deletes: bool,
     ) -> Result<bool, TierError> {
-        self.check_deleter().await?;
+        self.tier.check_surveyor(&self.host.tiers()).await?;
         let survey = self.look(view, head, backlog).await?;
         let Sorted { released, failed, unknown } = &survey.unlisted;
         let count = unknown.len() as u64;

@@ -105,9 +105,10 @@ impl CommandContext<'_> {
 
     /// Rejects a new decommission that would leave replicas of deleted topics behind. Nothing moves
     /// those, or reads back the ones that remain. ACLs may hide their names from the caller.
+    /// For topics that are kept only by default, the tool's warning must do.
     pub(super) fn check_deleted_topics(&self, node: NodeId) -> Result<(), ApiError> {
         let management = self.image().management();
-        let deleted = management.deleted().values();
+        let deleted = management.deleted().values().filter(|kept| !kept.topic.is_default);
         let count =
             deleted.filter(|kept| kept.partitions.iter().any(|p| p.has_replica(node))).count();
         if count == 0 || management.decommission(node).is_some() {
@@ -203,13 +204,14 @@ impl CommandContext<'_> {
         Ok(())
     }
 
-    /// A deleted topic that could not be restored without `node`.
+    /// A deleted topic that is kept by choice, and could not be restored without `node`.
     fn sole_keeper(&self, node: NodeId) -> Option<String> {
         let management = self.image().management();
         let stays = |id: &NodeId| {
             management.decommission(*id).is_none() && self.image().brokers().get(*id).is_some()
         };
-        let kept = management.deleted().values().find(|kept| {
+        let mut chosen = management.deleted().values().filter(|kept| !kept.topic.is_default);
+        let kept = chosen.find(|kept| {
             (0..).zip(&kept.partitions).any(|(partition, p)| {
                 let keeps = |id| self.balancer.usage.keeps(id, (kept.topic.id, partition));
                 let has_closed = |id| self.balancer.usage.has_closed(id, &kept.topic);

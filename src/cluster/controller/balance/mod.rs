@@ -73,6 +73,8 @@ pub struct Policy {
     pub dead_broker_ms: i64,
     /// `vltava.topic.undelete.ms`.
     pub undelete_ms: i64,
+    /// Whether that key is unset.
+    pub is_undelete_default: bool,
     /// Whether witnesses can have a broker fenced before its session ends.
     pub trusts_witnesses: bool,
     /// The id that a metadata history without one gets.
@@ -86,6 +88,7 @@ impl Default for Policy {
             throttle: 50 << 20,
             dead_broker_ms: 1_800_000,
             undelete_ms: 0,
+            is_undelete_default: false,
             trusts_witnesses: false,
             history_id: None,
         }
@@ -107,6 +110,8 @@ impl Policy {
             throttle: number(value("vltava.balancer.throttle.bytes.per.second"), self.throttle),
             dead_broker_ms: number(value("vltava.balancer.dead.broker.ms"), self.dead_broker_ms),
             undelete_ms: number(value("vltava.topic.undelete.ms"), self.undelete_ms),
+            is_undelete_default: self.is_undelete_default
+                && value("vltava.topic.undelete.ms").is_none(),
             ..self
         }
     }

@@ -67,7 +67,7 @@ fn resume_reassignment(old: &PartitionRegistration, state: &mut PartitionRegistr
 impl CommandContext<'_> {
     pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), ApiError> {
         let (id, policy) = (topic.id, self.policy());
-        let (keep_ms, is_default) = (policy.undelete_ms, false);
+        let (keep_ms, is_default) = (policy.undelete_ms, policy.is_undelete_default);
         let configs = self.image().configs().topic(&topic.name);
         super::protected::forbid(&configs, "delete it")?;
         self.check_deletion_policy(&topic.name)?;

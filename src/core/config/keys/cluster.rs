@@ -53,10 +53,13 @@ keys! {
     "vltava.balancer.dead.broker.ms": long(1_800_000).min(1000).cluster_wide()
         => balancer_dead_broker_ms: i64;
     /// How long, in milliseconds, a deleted topic can be restored with `vltava undelete`; 0 for
-    /// not at all.
-    "vltava.topic.undelete.ms": long(0).min(0).cluster_wide() => undelete_ms: i64;
+    /// not at all. The controllers apply it. If it is unset, a deleted topic is purged early when a
+    /// disk fills, and holds up no decommission or rollback.
+    "vltava.topic.undelete.ms": long(86_400_000).min(0).cluster_wide() => undelete_ms: i64;
     /// Lets a disk that is over 90 % full purge deleted topics from all brokers before they expire.
-    /// It applies only as a cluster-wide dynamic config, not in a file.
+    /// If it is unset, that happens only to topics that were deleted while
+    /// `vltava.topic.undelete.ms` was unset. It applies only as a cluster-wide dynamic config, not
+    /// in a file.
     "vltava.topic.undelete.purge.early": boolean(false).cluster_wide();
     /// Pauses retention, compaction, bucket cleanup, the expiry of deleted topics and of committed
     /// offsets, and the balancer's `auto` mode. `vltava recover run` sets it and `vltava recover
