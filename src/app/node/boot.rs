@@ -39,7 +39,12 @@ use crate::{
         threads::{self, Runtimes},
     },
     security::tls::{Certificates, TlsError},
-    server::{Controller, integrity::MetadataScrubber, issuers::Issuers, members::Members},
+    server::{
+        Controller,
+        integrity::MetadataScrubber,
+        issuers::Issuers,
+        members::{Members, registered},
+    },
     takeover::join::{Joined, check_disks},
 };
 
@@ -521,13 +526,16 @@ async fn start_controller(
         let requests = watchers::requests(world);
         let (kafka, served) =
             sockets::open_controller(config, &name, at, &controller, &*quorum, requests);
-        let gate: Arc<dyn Gate> = Arc::new(Members::at(&controller, &name, &first));
+        let gate: Arc<dyn Gate> =
+            Arc::new(Members::at(&controller, &name, &first, dirs.metadata.0));
         let tls = world.certificates.server(&name);
         listeners.push(serve(socket, tls, Some(gate), routes, kafka)?);
         clients.push(served);
     }
     let client = ControllerClient::new(Arc::clone(&quorum) as _, timeouts(config));
-    let registration = ControllerRegistration::start(registration(config, world, port), client);
+    let mut settings = registration(config, world, port);
+    settings.features.extend(registered::features(config, dirs.metadata.0));
+    let registration = ControllerRegistration::start(settings, client);
     Ok(RunningController { quorum, driver, listeners, clients, registration })
 }
 

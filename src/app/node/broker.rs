@@ -53,8 +53,8 @@ use crate::{
     security::quota::{Quotas, Window},
     server::{
         Broker, api::creation::Creations, client_metrics::ClientMetrics, context,
-        integrity::MetadataScrubber, producer_ids::ProducerIds, producer_queues::ProducerQueues,
-        txn_verifier::Verifier,
+        integrity::MetadataScrubber, members::registered, producer_ids::ProducerIds,
+        producer_queues::ProducerQueues, txn_verifier::Verifier,
     },
 };
 
@@ -141,6 +141,7 @@ pub(crate) async fn start(
     };
     let image = Arc::clone(&subscription.image);
     let mut settings = registration(config, world, dirs, &bound);
+    settings.features.extend(registered::features(config, dirs.metadata.0));
     let has_bucket = replicas.tiered.tier.get().map(|_| crate::tier::keeper_driver::FEATURE);
     settings.features.extend(has_bucket.map(|range| (features::REMOTE_STORAGE.to_owned(), range)));
     replicas.incarnation_gate.begin(settings.incarnation);

@@ -22,6 +22,7 @@ use crate::{
         controller::Controller,
         guard::Access,
         login::Login,
+        members::hosts::AnonymousPeer,
         pipeline::Pipeline,
         requests::Requests,
         scheduling::Scheduling,
@@ -146,6 +147,8 @@ pub struct Session {
     pub(super) new_groups: Option<Groups>,
     /// The listener's, with the groups of the user, or of the one that it acts as.
     authorizer: Option<Arc<Authorizer>>,
+    /// Set if it may be a broker that does not authenticate, and there is an authorizer.
+    peer: Option<Arc<AnonymousPeer>>,
     /// On listeners where clients log in.
     login: Option<Login>,
     /// Apart from `principal`, which a re-authentication sets again.
@@ -223,6 +226,7 @@ impl Service for Clients {
             by_token: false,
             new_groups: None,
             authorizer: self.authorizer.clone(),
+            peer: self.authorizer.as_ref().and_then(|_| AnonymousPeer::of(&self.admin, conn)),
             login: Login::at(&*self.admin, conn),
             impersonation: None,
             client_id: "".into(),
@@ -403,7 +407,8 @@ impl Clients {
         session.scheduling.on_request(row.key, &caller);
         if let Some(authorizer) = &session.authorizer {
             let (image, role) = (self.admin.image(), self.admin.role());
-            let access = Access::new(authorizer, (image, role), &caller, host, row.key);
+            let peer = session.peer.clone().filter(|_| session.impersonation.is_none());
+            let access = Access::new(authorizer, (image, role), &caller, host, row.key, peer);
             caller.access = Some(access);
         }
         if let Some(broker) = self.broker.as_ref().filter(|_| !is_exempt(row.key)) {

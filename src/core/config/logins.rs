@@ -6,7 +6,7 @@ use super::{
     roles::Collector,
     sasl::{self, Mechanism},
     server::ServerConfig,
-    tls::ClientAuth,
+    tls::{ClientAuth, Tls},
 };
 use crate::base::Principal;
 
@@ -24,19 +24,31 @@ const fn needs(by: Mechanism) -> &'static str {
 }
 
 impl ServerConfig {
-    /// Whether this controller admits nodes by their host: it has an authorizer, but none of its
-    /// listeners distinguishes a node from any other anonymous caller.
+    /// The key that adds to the cluster's hosts.
+    pub const ALLOWED_HOSTS: &str = "vltava.controller.allowed.hosts";
+
+    /// Whether a controller listener distinguishes a node from an anonymous caller.
+    fn controllers_authenticate(&self) -> bool {
+        let asks = |tls: Option<&Tls>| tls.is_some_and(|tls| tls.client_auth != ClientAuth::None);
+        let mut listeners = self.listeners.iter().filter(|l| l.for_controllers);
+        self.controller_protocol.has_sasl()
+            || asks(self.controller_tls.as_deref())
+            || listeners.any(|l| l.sasl.is_some() || asks(l.tls.as_deref()))
+    }
+
+    /// Whether this controller is secured, but can tell nodes from others only by their host.
     #[must_use]
     pub fn admits_nodes_by_host(&self) -> bool {
-        let authenticates = |l: &Listener| {
-            l.sasl.is_some()
-                || l.tls.as_ref().is_some_and(|tls| tls.client_auth != ClientAuth::None)
-        };
-        let mut super_users = self.security.super_users.as_deref().unwrap_or_default().split(';');
-        self.roles.controller
-            && !self.security.authorizer_class.is_empty()
-            && !self.listeners.iter().any(|l| l.for_controllers && authenticates(l))
-            && !super_users.any(|user| user.trim() == "User:ANONYMOUS")
+        self.roles.controller && self.is_secured() && !self.controllers_authenticate()
+    }
+
+    /// Whether anonymous connections to `listener` from the cluster's hosts have ClusterAction.
+    /// That gives them nothing new only where the controllers would admit them as nodes.
+    #[must_use]
+    pub fn admits_brokers_by_host(&self, listener: &str) -> bool {
+        listener == self.inter_broker_listener
+            && !self.inter_broker_protocol.has_sasl()
+            && !self.controllers_authenticate()
     }
 
     /// The risk of [`Self::admits_nodes_by_host`] and its fix, where that applies.
@@ -45,8 +57,8 @@ impl ServerConfig {
         self.admits_nodes_by_host().then_some((
             "no controller listener authenticates, so any process on this host or on the host of \
              a voter or registered broker can act as a node, regardless of ACLs",
-            "give the controller listener SASL, or SSL with ssl.client.auth=required, and add the \
-             nodes' principal to super.users",
+            "give the controller listener SASL, or SSL with ssl.client.auth=required; with an \
+             authorizer, add the user that nodes then authenticate as to super.users",
         ))
     }
 

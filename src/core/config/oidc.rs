@@ -16,6 +16,8 @@ pub const PREFIX: &str = "vltava.http.page.oidc.";
 const ISSUER: &str = "vltava.http.page.oidc.issuer";
 const GROUPS_CLAIM: &str = "vltava.http.page.oidc.groups.claim.name";
 const ALLOWED_GROUPS: &str = "vltava.http.page.oidc.allowed.groups";
+/// As the value of [`ALLOWED_GROUPS`], it admits every user of the provider.
+const EVERYONE: &str = "*";
 const PARAMETERS: &str = "vltava.http.page.oidc.authorization.parameters";
 
 /// The console sets these, or relies on their absence.
@@ -99,7 +101,10 @@ impl Oidc {
         }
 
         let groups_claim = Claim::of(layers, GROUPS_CLAIM)?;
-        let allowed_groups: Vec<String> = layers.get(ALLOWED_GROUPS);
+        let mut allowed_groups: Vec<String> = layers.get(ALLOWED_GROUPS);
+        if allowed_groups == [EVERYONE] {
+            allowed_groups.clear();
+        }
         if groups_claim.is_none() && !allowed_groups.is_empty() {
             return Err(lacks(ALLOWED_GROUPS, GROUPS_CLAIM));
         }
@@ -171,6 +176,16 @@ pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
                 format!("shows everything without a sign-in: remove either it or {ISSUER}")
             });
 
+            let denies_by_default = has_acls && !config.security.allow_everyone_without_acls;
+            let is_stated = !config.layers.get::<Vec<String>>(ALLOWED_GROUPS).is_empty();
+            out.require(denies_by_default || is_stated, ALLOWED_GROUPS, || {
+                format!(
+                    "must be set, or every user of {} gets access to the web console: name the \
+                     groups that may sign in, or set it to {EVERYONE} to admit all",
+                    oidc.issuer
+                )
+            });
+
             let mut listeners = config.listeners.iter().map(|listener| &listener.endpoint.name);
             if oidc.groups_claim.is_some() {
                 claim::require_own_controllers(config, GROUPS_CLAIM, out);
@@ -190,11 +205,39 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
     if !is_https_url(&oidc.issuer) {
         out.push(format!("{ISSUER}: tokens and signing keys travel unencrypted; use https://"));
     }
-    if oidc.allowed_groups.is_empty() && config.security.authorizer_class.is_empty() {
-        out.push(format!(
-            "{ISSUER}: every user of the provider has full access to the web console; set \
-             {ALLOWED_GROUPS}, or authorizer.class.name"
-        ));
-    }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::server::tests::{COMBINED, load};
+
+    #[test]
+    fn admitting_every_user_of_the_provider_must_be_stated() {
+        const ACLS: &str =
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        let allowed = |more: &str| {
+            let keys = format!(
+                "vltava.http.listener=:9644\nvltava.http.page=true\n\
+                 vltava.http.page.public.url=https://console.test\n\
+                 {ISSUER}=https://login.test\n{PREFIX}client.id=console\n{more}"
+            );
+            let (config, _) = load(COMBINED, &keys)?;
+            Ok::<_, String>(Oidc::of(&config.layers).unwrap().unwrap().allowed_groups)
+        };
+
+        for open in [
+            String::new(),
+            format!("{GROUPS_CLAIM}=groups\n{ALLOWED_GROUPS}="),
+            format!("{ACLS}\nallow.everyone.if.no.acl.found=true"),
+        ] {
+            let error = allowed(&open).unwrap_err();
+            assert!(error.contains(ALLOWED_GROUPS) && error.contains("every user"), "{error}");
+        }
+        assert_eq!(allowed(&format!("{ALLOWED_GROUPS}=*")), Ok(vec![]));
+        assert_eq!(allowed(ACLS), Ok(vec![]));
+        let groups = format!("{GROUPS_CLAIM}=groups\n{ALLOWED_GROUPS}=dev");
+        assert_eq!(allowed(&groups), Ok(vec!["dev".to_owned()]));
+    }
 }

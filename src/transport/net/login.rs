@@ -94,7 +94,9 @@ impl PeerClient {
         if self.request(&request, user.request_version()).await?.error_code == ErrorCode::None {
             return Ok(());
         }
-        let why = "the console can act for users only if its broker is in super.users".to_owned();
+        let why = "the console can act for users only if its broker authenticates on the \
+                   inter-broker listener as one of super.users"
+            .to_owned();
         Err(NetError::Login { address: self.address().to_owned(), user: request.principal, why })
     }
 

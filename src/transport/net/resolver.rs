@@ -72,6 +72,21 @@ pub async fn resolves_to(host: &str, address: IpAddr) -> bool {
     SYSTEM.resolves_to(host, address.to_canonical()).await
 }
 
+/// As [`resolves_to`], by the last look-up. Otherwise it starts one, which a retry will find.
+#[must_use]
+pub fn resolved_to(host: &str, address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    if let Some(literal) = literal(host) {
+        return literal.to_canonical() == address;
+    }
+
+    let has_address = SYSTEM.inspect(host, |name| name.has(address));
+    if !has_address {
+        SYSTEM.look_up(host);
+    }
+    has_address
+}
+
 /// Whether `host` had `address` until it went missing together with most of `witnesses`, which are
 /// names that must exist. A resolver that falls back to a server without the zone reports that.
 #[must_use]

@@ -28,6 +28,8 @@ pub struct Requester<'a> {
 pub enum Reason {
     /// They are one of `super.users`.
     SuperUser,
+    /// They are anonymous on the inter-broker listener, and on a host of the cluster.
+    ClusterHost,
     /// This rule decided.
     Rule(Arc<Acl>),
     /// There are rules on the resource, and none allows it.
@@ -40,6 +42,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SuperUser => f.write_str("SuperUser"),
+            Self::ClusterHost => f.write_str("ClusterHost"),
             Self::Rule(acl) => write!(f, "{acl}"),
             Self::NoRuleAllows => f.write_str("DefaultDeny (no rule allows it)"),
             Self::NoRules(allowed) => {
@@ -98,7 +101,8 @@ fn implies(given: Operation, wanted: Operation) -> bool {
 }
 
 /// Whether the host of a rule is, or holds, `host`.
-fn is_from(rule: &str, host: IpAddr) -> bool {
+#[must_use]
+pub fn is_from(rule: &str, host: IpAddr) -> bool {
     if rule == WILDCARD {
         return true;
     }

@@ -29,12 +29,13 @@ use crate::{
     },
     security::{
         audit,
-        authorizer::{Authorizer, Decision, Requester},
+        authorizer::{Authorizer, Decision, Reason, Requester},
         groups::Groups,
     },
     server::{
         api::{allowed, produce_schemas::Identity},
         context::{Caller, Role},
+        members::hosts::AnonymousPeer,
     },
     wire::{Request, frame::ApiKey},
 };
@@ -49,6 +50,8 @@ pub struct Access {
     api: ApiKey,
     version: i16,
     role: Role,
+    /// Set if the caller may be a broker that does not authenticate.
+    peer: Option<Arc<AnonymousPeer>>,
 }
 
 /// What becomes of a request.
@@ -111,6 +114,7 @@ impl Access {
         caller: &Caller,
         host: IpAddr,
         api: ApiKey,
+        peer: Option<Arc<AnonymousPeer>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             authorizer: Arc::clone(authorizer),
@@ -120,6 +124,7 @@ impl Access {
             api,
             version: caller.version,
             role,
+            peer,
         })
     }
 
@@ -128,6 +133,18 @@ impl Access {
     }
 
     fn decide(&self, operation: Operation, kind: ResourceKind, name: &str) -> Decision {
+        let decision = self.decide_by_acls(operation, kind, name);
+        let is_undecided = !decision.allowed && !matches!(decision.why, Reason::Rule(_));
+        if is_undecided
+            && operation == Operation::ClusterAction
+            && self.peer.as_ref().is_some_and(|peer| peer.is_on_cluster_host(&self.image))
+        {
+            return Decision { allowed: true, why: Reason::ClusterHost };
+        }
+        decision
+    }
+
+    fn decide_by_acls(&self, operation: Operation, kind: ResourceKind, name: &str) -> Decision {
         self.authorizer.decide(self.image.acls(), self.requester(), operation, kind, name)
     }
 
@@ -219,7 +236,7 @@ impl Access {
         };
         let bit = |operation: &Operation| 1_i32 << operation.code();
         let requested = Operation::ALL.iter().filter(|operation| all & bit(operation) != 0);
-        requested.filter(|o| self.decide(**o, kind, name).allowed).map(bit).sum()
+        requested.filter(|o| self.decide_by_acls(**o, kind, name).allowed).map(bit).sum()
     }
 }
 

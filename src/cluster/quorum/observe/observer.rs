@@ -352,6 +352,7 @@ impl Follower {
             } else if is_foreign
                 || code == INCONSISTENT_CLUSTER_ID
                 || matches!(end, StreamEnd::Load(_))
+                || matches!(&end, StreamEnd::Rejected(s) if s.code() == tonic::Code::PermissionDenied)
             {
                 tracing::error!(controller, "{message}");
             } else {

@@ -25,7 +25,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
-    service::Routes,
+    service::{InterceptorLayer, Routes},
     transport::{self, server::Connected},
 };
 
@@ -37,7 +37,10 @@ use crate::{
         handshake::{self, accept_or_log},
         listener::canonical,
     },
-    quorum::rpc::login::{self, Gate},
+    quorum::rpc::{
+        login::{self, Gate},
+        unknown_host::{self, CallCheck, UnknownHost},
+    },
     security::{
         audit::{self, Attempt},
         tls::Server,
@@ -87,18 +90,21 @@ pub fn serve(
     let acceptor =
         Acceptor { tls, gate, grpc, kafka, routes: routes.clone(), stopping: stopping.clone() };
     tasks.spawn(accept(listener, acceptor, stopping.clone()));
-    tasks.spawn(serve_grpc(routes, ReceiverStream::new(incoming).boxed(), wait_for_stop(stopping)));
+    let incoming = ReceiverStream::new(incoming).boxed();
+    tasks.spawn(serve_grpc(routes, CallCheck(None), incoming, Box::pin(wait_for_stop(stopping))));
     Ok(ControllerListener { local_addr, stop, tasks })
 }
 
 async fn serve_grpc(
     routes: Routes,
+    check: CallCheck,
     incoming: BoxStream<'static, io::Result<Caller>>,
-    until: impl Future<Output = ()>,
+    until: BoxFuture<'static, ()>,
 ) {
     let server = transport::Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
+        .layer(InterceptorLayer::new(check))
         .add_routes(routes);
     if let Err(e) = server.serve_with_incoming_shutdown(incoming, until).await {
         tracing::error!("The gRPC server of the controller listener failed: {e}");
@@ -178,7 +184,12 @@ async fn sort(socket: TcpStream, from: SocketAddr, acceptor: &Acceptor) {
             _ = grpc.send(Ok(Caller { stream, cut: Some(revoked) })).await;
         }
         Ok(Peer::Node { revoked, lifetime: Some(lifetime) }) => {
-            serve_expiring(stream, revoked, lifetime, acceptor);
+            serve_alone(stream, CallCheck(None), revoked, lifetime, acceptor);
+        }
+        Ok(Peer::Unknown(host)) => {
+            let check = CallCheck(Some(Arc::clone(&host)));
+            let unproven = Box::pin(async move { host.await_timeout().await });
+            serve_alone(stream, check, unproven, Duration::MAX, acceptor);
         }
         Ok(Peer::Client) => kafka(stream, from),
         Ok(Peer::Rejected) => {}
@@ -186,9 +197,15 @@ async fn sort(socket: TcpStream, from: SocketAddr, acceptor: &Acceptor) {
     }
 }
 
-/// Gives the connection a server of its own, whose shutdown sends GOAWAY when the token expires. Cutting
+/// Gives the connection a server of its own, whose shutdown sends GOAWAY after `lifetime`. Cutting
 /// it at once would lose the replies to commands that were carried out.
-fn serve_expiring(stream: Stream, revoked: Cut, lifetime: Duration, acceptor: &Acceptor) {
+fn serve_alone(
+    stream: Stream,
+    check: CallCheck,
+    revoked: Cut,
+    lifetime: Duration,
+    acceptor: &Acceptor,
+) {
     let (open, closed) = oneshot::channel::<()>();
     let cut: Cut = Box::pin(async move {
         _ = tokio::time::timeout(lifetime.saturating_add(EXPIRY_GRACE), revoked).await;
@@ -196,12 +213,13 @@ fn serve_expiring(stream: Stream, revoked: Cut, lifetime: Duration, acceptor: &A
     });
     let incoming = stream::iter([Ok(Caller { stream, cut: Some(cut) })]).chain(stream::pending());
     let stopping = acceptor.stopping.clone();
-    tokio::spawn(serve_grpc(acceptor.routes.clone(), incoming.boxed(), async move {
+    let until = Box::pin(async move {
         tokio::select! {
             () = wait_for_stop(stopping) => {}
             _ = tokio::time::timeout(lifetime, closed) => {}
         }
-    }));
+    });
+    tokio::spawn(serve_grpc(acceptor.routes.clone(), check, incoming.boxed(), until));
 }
 
 /// Completes when a connection has to be closed.
@@ -210,6 +228,7 @@ type Cut = BoxFuture<'static, ()>;
 /// Who has connected.
 enum Peer {
     Node { revoked: Cut, lifetime: Option<Duration> },
+    Unknown(Arc<UnknownHost>),
     Client,
     Rejected,
 }
@@ -226,6 +245,20 @@ async fn identify(
                      listener: {why}");
         Ok(Peer::Rejected)
     };
+    if let Some(gate) = gate
+        && !gate.is_required()
+        && stream.principal() == Principal::anonymous()
+    {
+        let is_grpc = stream.begins_with(HTTP2).await?;
+        if !gate.admits_anonymous(peer).await {
+            if is_grpc {
+                return Ok(Peer::Unknown(UnknownHost::new(gate, from)));
+            }
+            unknown_host::log_rejection(peer);
+            return Ok(Peer::Rejected);
+        }
+    }
+
     let mut attempt = Attempt::default();
     let (principal, lifetime) = match gate {
         Some(gate) if gate.is_required() && stream.begins_with(login::NODE).await? => {
@@ -253,9 +286,9 @@ async fn identify(
         Some(gate) if !gate.admits_host(peer).await => {
             audit::count_denial(ResourceKind::Cluster);
             return reject_connection(&format!(
-                "{principal} is not in super.users and lacks CLUSTER_ACTION on the cluster; if it \
-                 is a node, run kafka-acls.sh --add --cluster --operation ClusterAction \
-                 --allow-principal {principal} --allow-host {}",
+                "{principal} lacks CLUSTER_ACTION on the cluster; if it is a node, run \
+                 kafka-acls.sh --add --cluster --operation ClusterAction --allow-principal \
+                 {principal} --allow-host {}",
                 peer.to_canonical()
             ));
         }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::dial::{Connection, Dial};
 use crate::{
-    base::Principal,
+    base::{NodeId, Principal, Uuid},
     config::sasl::Login,
     net::{Steps, Tickets, Tokens, begin},
     security::{
@@ -57,6 +57,14 @@ pub trait Gate: Send + Sync + fmt::Debug {
     /// Whether a caller that is not a member is admitted because of its host.
     fn admits_host(&self, _host: IpAddr) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(false))
+    }
+    /// Whether a caller that does not authenticate may connect from `host`, in either protocol.
+    fn admits_anonymous(&self, _host: IpAddr) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(true))
+    }
+    /// Whether `node`, with this metadata directory, is a node that the cluster already has.
+    fn knows(&self, _node: NodeId, _directory: Uuid) -> bool {
+        false
     }
     /// How long from now the credential of a login is valid; `None` if it does not expire.
     fn session_lifetime(&self, _identity: &Identity) -> Option<Duration> {

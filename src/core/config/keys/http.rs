@@ -55,7 +55,8 @@ keys! {
     /// Claim of the ID token whose values become `Group:NAME` principals: a name, or a path such
     /// as `$.realm_access.roles`.
     "vltava.http.page.oidc.groups.claim.name": string();
-    /// Groups whose members may sign in with OpenID Connect. When empty, all users may.
+    /// Groups whose members may sign in with OpenID Connect, or `*` for every user of the provider.
+    /// Required unless an authorizer denies by default; all users may then sign in without it.
     "vltava.http.page.oidc.allowed.groups": list("");
     /// CA certificates of the OpenID Connect provider, as PEM, PKCS12 or JKS. When not set, the
     /// system's are trusted.

@@ -104,6 +104,9 @@ keys! {
     ]) => authorizer_class: String;
     /// Principals that are allowed all operations, separated by `;`.
     "super.users": string().literal() => super_users: Option<String>;
+    /// Hosts that a secured cluster's controller listener admits without authentication, besides
+    /// those of its nodes: names, addresses, networks such as `10.1.0.0/16`, or `*` for all.
+    "vltava.controller.allowed.hosts": list("").cluster_wide();
     /// Whether a resource without any ACL is open to everyone.
     "allow.everyone.if.no.acl.found": boolean(false) => allow_everyone_without_acls: bool;
     /// Keystore file with the node's certificate and private key.

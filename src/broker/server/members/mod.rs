@@ -1,24 +1,29 @@
-//! Which nodes may speak with a controller at one of its listeners: those that log in there, or show a
-//! certificate, and that stand for the cluster. Everybody else is `User:ANONYMOUS` and needs ClusterAction
-//! too, unless no listener authenticates and they connect from a host of the cluster.
+//! Who may connect to a controller listener.
 //!
-//! The hosts of the cluster are looked up every 30 s and for each new connection. While DNS fails
-//! or takes over 500 ms, its last response applies. A name that DNS reports as missing admits
-//! nobody, unless the names of most voters went missing with it, which is a fault of DNS.
+//! A node that authenticates needs ClusterAction, if there is an authorizer. In a secured cluster, a
+//! caller that does not authenticate must come from one of the cluster's [`hosts`], whatever the
+//! authorizer allows; or it must be a node that the cluster has [`registered`]. It needs
+//! ClusterAction only if another controller listener authenticates.
+
+pub(super) mod hosts;
+pub mod registered;
 
 use std::{
-    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
 
-use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures::future::BoxFuture;
 use tokio::{runtime::Handle, task::JoinSet};
 
+use self::registered::KnownNodes;
 use crate::{
-    base::Principal,
-    config::sasl::{ListenerSasl, Mechanism},
+    base::{NodeId, Principal, Uuid},
+    config::{
+        sasl::{ListenerSasl, Mechanism},
+        tls::ClientAuth,
+    },
     metadata::{
         Image,
         acls::{CLUSTER, Operation, ResourceKind},
@@ -45,28 +50,38 @@ pub struct Members {
     authorizer: Option<Arc<Authorizer>>,
     /// What the cluster begins with: the nodes' own passwords are there before there is a quorum.
     bootstrap: Arc<Image>,
-    /// Runs [`prefetch_hosts`] until it is dropped.
-    _prefetch: JoinSet<()>,
+    known: Arc<KnownNodes>,
+    /// Runs [`follow_metadata`] until it is dropped.
+    _follower: JoinSet<()>,
 }
 
 impl Members {
-    /// For the listener of that name.
+    /// For the listener of that name. `directory` is this node's metadata directory.
     #[must_use]
-    pub fn at(controller: &Arc<Controller>, listener: &str, bootstrap: &Arc<Image>) -> Self {
-        let mut prefetch = JoinSet::new();
-        if controller.settings.admits_nodes_by_host()
+    pub fn at(
+        controller: &Arc<Controller>,
+        listener: &str,
+        bootstrap: &Arc<Image>,
+        directory: Uuid,
+    ) -> Self {
+        let opts = controller.settings.listener(listener).and_then(|l| l.sasl.clone());
+        let known = Arc::new(KnownNodes::new(controller.node_id, directory));
+        let mut follower = JoinSet::new();
+        if opts.is_none()
             && let Ok(runtime) = Handle::try_current()
         {
-            prefetch.spawn_on(prefetch_hosts(Arc::clone(controller)), &runtime);
+            let follow = follow_metadata(Arc::clone(controller), Arc::clone(&known));
+            follower.spawn_on(follow, &runtime);
         }
 
         Self {
             controller: Arc::clone(controller),
             listener: listener.to_owned(),
-            opts: controller.settings.listener(listener).and_then(|l| l.sasl.clone()),
+            opts,
             authorizer: Authorizer::of(&controller.settings),
             bootstrap: Arc::clone(bootstrap),
-            _prefetch: prefetch,
+            known,
+            _follower: follower,
         }
     }
 
@@ -75,27 +90,47 @@ impl Members {
         let image = self.controller.image();
         if image.is_blank() { Arc::clone(&self.bootstrap) } else { image }
     }
-}
 
-/// The hosts of all controllers and registered brokers.
-fn cluster_hosts(controller: &Controller, image: &Image) -> BTreeSet<String> {
-    let settings = &controller.settings;
-    let brokers = image.brokers().iter().flat_map(|b| &b.endpoints);
-    let controllers = image.brokers().controllers().flat_map(|c| &c.endpoints);
-    let mut hosts: BTreeSet<_> = brokers.chain(controllers).map(|e| e.host.to_string()).collect();
-    hosts.extend(controller.handle.voters().into_iter().map(|voter| voter.host));
-    // A controller without metadata knows the others only from its configuration.
-    hosts.extend(settings.voters.iter().map(|voter| voter.host.clone()));
-    hosts.extend(settings.bootstrap_servers.iter().map(|(host, _)| host.clone()));
-    hosts
-}
-
-/// Most nodes first connect to a standby controller in a failover, when DNS may be down too.
-async fn prefetch_hosts(controller: Arc<Controller>) {
-    loop {
-        for host in cluster_hosts(&controller, &controller.image()) {
-            resolver::prefetch(&host);
+    async fn is_cluster_host(&self, address: IpAddr) -> bool {
+        let image = self.image();
+        if hosts::is_listed(&*self.controller, &image, address) {
+            return true;
         }
+
+        let voters = voter_hosts(&self.controller);
+        let mut names = hosts::names(&*self.controller, &image);
+        names.extend(voters.iter().cloned());
+        hosts::resolve_to(&names, address).await
+            || names.iter().any(|name| resolver::was_lost_with(name, address, &voters))
+    }
+}
+
+fn voter_hosts(controller: &Controller) -> Vec<String> {
+    controller.handle.voters().into_iter().map(|voter| voter.host).collect()
+}
+
+/// A dedicated controller's own file need not show that its brokers are secured. It cannot know
+/// their hosts either, so it stays open while they join a new cluster, which has no topic yet.
+fn is_secured(controller: &Controller, image: &Image) -> bool {
+    controller.settings.is_secured()
+        || (!image.topics().is_empty() && image.brokers().iter().any(|b| registered::is_secured(b)))
+}
+
+async fn follow_metadata(controller: Arc<Controller>, known: Arc<KnownNodes>) {
+    loop {
+        let image = controller.image();
+        known.observe(&image);
+
+        // Most nodes first connect to a standby controller in a failover, when DNS may be down too.
+        let requires_certificates = controller.settings.controller_tls.as_ref();
+        let requires_certificates =
+            requires_certificates.is_some_and(|tls| tls.client_auth == ClientAuth::Required);
+        if !requires_certificates && is_secured(&controller, &image) {
+            let names = hosts::names(&*controller, &image).into_iter();
+            names.chain(voter_hosts(&controller)).for_each(|name| resolver::prefetch(&name));
+        }
+
+        drop(image);
         tokio::time::sleep(HOSTS_INTERVAL).await;
     }
 }
@@ -160,26 +195,22 @@ impl Gate for Members {
     }
 
     fn admits_host(&self, host: IpAddr) -> BoxFuture<'_, bool> {
-        let host = host.to_canonical();
-        let matches = move |name: String| async move { resolver::resolves_to(&name, host).await };
         Box::pin(async move {
-            if !self.controller.settings.admits_nodes_by_host() {
-                return false;
-            }
-            if host.is_loopback() {
-                return true;
-            }
-            // In any order: the name of a dead host may take long to fail.
-            let hosts = cluster_hosts(&self.controller, &self.image());
-            let all: FuturesUnordered<_> = hosts.iter().cloned().map(matches).collect();
-            if all.any(std::future::ready).await {
-                return true;
-            }
-
-            let voters = self.controller.handle.voters();
-            let voters: Vec<_> = voters.into_iter().map(|voter| voter.host).collect();
-            hosts.iter().any(|name| resolver::was_lost_with(name, host, &voters))
+            self.controller.settings.admits_nodes_by_host() && self.is_cluster_host(host).await
         })
+    }
+
+    fn admits_anonymous(&self, host: IpAddr) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let image = self.image();
+            !is_secured(&self.controller, &image)
+                || (self.authorizer.is_some() && hosts::has_own_acl(image.acls(), host))
+                || self.is_cluster_host(host).await
+        })
+    }
+
+    fn knows(&self, node: NodeId, directory: Uuid) -> bool {
+        self.known.contains(&self.image(), &self.controller.handle.voters(), node, directory)
     }
 
     fn session_lifetime(&self, identity: &Identity) -> Option<Duration> {

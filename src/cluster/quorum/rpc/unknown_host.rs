@@ -1,0 +1,100 @@
+//! gRPC connections without authentication, from an address that is none of the cluster's hosts.
+//!
+//! A node behind NAT, with several interfaces or with a new pod address does not connect from the
+//! host that it advertises. Closing its connection would lock it out at a restart or an upgrade. So
+//! each call is served if it names a node of the cluster together with that node's random
+//! directory id, which every release sends.
+
+use std::{
+    future::pending,
+    net::{IpAddr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor};
+
+use super::{
+    login::Gate,
+    network::{DIRECTORY_ID, NODE_ID},
+};
+use crate::{
+    base::{NodeId, Principal},
+    config::ServerConfig,
+    metadata::acls::ResourceKind,
+    security::audit,
+};
+
+/// A connection none of whose calls was served by then is closed. Its node connects again, and its
+/// host is checked again.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// One such connection.
+#[derive(Debug)]
+pub(super) struct UnknownHost {
+    gate: Arc<dyn Gate>,
+    from: SocketAddr,
+    is_served: AtomicBool,
+    is_logged: AtomicBool,
+}
+
+impl UnknownHost {
+    pub(super) fn new(gate: &Arc<dyn Gate>, from: SocketAddr) -> Arc<Self> {
+        let (is_served, is_logged) = Default::default();
+        Arc::new(Self { gate: Arc::clone(gate), from, is_served, is_logged })
+    }
+
+    /// Completes if the peer has not proven in time to be a node.
+    pub(super) async fn await_timeout(&self) {
+        tokio::time::sleep(PROOF_TIMEOUT).await;
+        if self.is_served.load(Relaxed) {
+            pending::<()>().await;
+        }
+    }
+
+    fn is_node(&self, meta: &MetadataMap) -> bool {
+        let text = |name| meta.get(name).and_then(|value| value.to_str().ok());
+        let node = text(NODE_ID).and_then(|id| id.parse().ok()).map(NodeId);
+        let directory = text(DIRECTORY_ID).and_then(|id| id.parse().ok());
+
+        // DescribeQuorum shows directory ids, so they must not override an authorizer's denial.
+        node.zip(directory).is_some_and(|(node, directory)| self.gate.knows(node, directory))
+            && self.gate.is_member(&Principal::anonymous(), self.from)
+    }
+}
+
+/// Checks each call of a server's connection from an unknown host, if it serves one.
+#[derive(Debug, Clone)]
+pub(super) struct CallCheck(pub(super) Option<Arc<UnknownHost>>);
+
+impl Interceptor for CallCheck {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        let Some(peer) = &self.0 else { return Ok(request) };
+        if peer.is_node(request.metadata()) {
+            peer.is_served.store(true, Relaxed);
+            return Ok(request);
+        }
+
+        if !peer.is_logged.swap(true, Relaxed) {
+            log_rejection(peer.from.ip());
+        }
+        Err(Status::permission_denied(explain(peer.from.ip())))
+    }
+}
+
+pub(super) fn log_rejection(peer: IpAddr) {
+    audit::count_denial(ResourceKind::Cluster);
+    tracing::warn!(%peer, "Rejected a connection: {}", explain(peer));
+}
+
+fn explain(host: IpAddr) -> String {
+    let (host, key) = (host.to_canonical(), ServerConfig::ALLOWED_HOSTS);
+    format!(
+        "the controller listener does not authenticate, and {host} is not a host of this secured \
+         cluster; to admit it, add it to {key} in the controllers' files, or run vltava configs \
+         --alter --broker-defaults --add-config '{key}=[{host}]'"
+    )
+}
