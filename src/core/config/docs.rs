@@ -51,10 +51,14 @@ not repeat the prefix (`VLTAVA_LOG_LEVEL`). Prefix a key with
 
 The file may contain keys of other programs, and the environment may contain unrelated `VLTAVA_`
 variables, such as those that Kubernetes sets. As in Kafka, an unknown key is ignored; one warning
-suggests the closest known key. An unknown key that starts with `vltava.` fails startup, and so
-does a variable that nearly names one of those for TLS, JAAS, OAuth, anonymous access,
-encryption or a
-read-only bucket.
+suggests the closest known key. These mistakes fail startup instead:
+
+- An unknown key that starts with `vltava.`, or a variable that nearly names one of those for TLS,
+  JAAS, OAuth, anonymous access, encryption or a read-only bucket.
+- A misspelled key for the authorizer, client certificates, retention, replication or the rack, or
+  its topic config in its place, such as `retention.ms`, unless the right key is set too.
+- An unresolved placeholder in the passwords of PLAIN users, `delegation.token.secret.key` or
+  `vltava.remote.storage.encryption.key`.
 
 Values can be externalized: `${name:[path:]key}` is resolved by the provider `name` in
 `config.providers`. Kafka's `EnvVarConfigProvider`, `FileConfigProvider` and

@@ -336,8 +336,15 @@ impl Policies {
     }
 }
 
-/// In a file a policy would look enforced, and not be.
+/// In a file a policy or the deletion hold would look enforced, and not be.
 pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
+    const HOLD: &str = "vltava.deletion.hold";
+    let hold = config.layers.fixed.get(HOLD);
+    out.require(hold.is_none_or(|set| !set.value.eq_ignore_ascii_case("true")), HOLD, || {
+        "the hold is a cluster-wide dynamic config: remove this key, and set it with vltava configs"
+            .to_owned()
+    });
+
     for key in keys::policy::KEYS {
         out.require(config.layers.fixed.get(key.name).is_none(), key.name, || {
             "a policy is a cluster-wide dynamic config: set it with vltava configs or vltava apply"

@@ -64,6 +64,13 @@ fn unenforced_security_settings_stop_the_start_until_waived() {
 }
 
 #[test]
+fn a_deletion_hold_in_a_file_stops_the_start() {
+    let error = load("vltava.deletion.hold=true", &[]).unwrap_err();
+    assert!(error.contains("set it with vltava configs"), "{error}");
+    load("vltava.deletion.hold=false", &[]).unwrap();
+}
+
+#[test]
 fn the_file_of_bitnamis_chart_is_read() {
     let (fs, file) = (SimFs::new(1), Path::new("/opt/bitnami/kafka/config/server.properties"));
     fs.create_dir_all(file.parent().unwrap()).unwrap();

@@ -65,8 +65,8 @@ pub(super) fn near_miss(rest: &str) -> Option<String> {
     Some(format!("{PREFIX}{}", variable(near)))
 }
 
-/// Whether a node without this variable would admit or expose more. As in a file, a misspelling of
-/// one of our own keys then stops the start.
+/// Whether a node without this variable would admit more, expose more or keep less. As in a file, a
+/// misspelling then stops the start.
 pub(super) fn is_protection(variable: &str) -> bool {
     let key = variable.strip_prefix(PREFIX).and_then(key_of_variable).unwrap_or_default();
     let parts = [
@@ -79,7 +79,8 @@ pub(super) fn is_protection(variable: &str) -> bool {
         ".oidc.",
         ".oauthbearer.",
     ];
-    key.starts_with("vltava.") && parts.iter().any(|part| key.contains(part))
+    super::protections::is_protection(&key)
+        || key.starts_with("vltava.") && parts.iter().any(|part| key.contains(part))
 }
 
 /// Variables of Kafka's start scripts, with what there is to say of them.

@@ -8,6 +8,7 @@ use super::{
     Origin, Problem, Sources, container,
     corrections::{correct, is_text},
     environment, key_of, properties,
+    protections::is_own_secret,
     providers::{BadProvider, Providers},
     text,
     typed::{is_foreign_comment, unquoted},
@@ -234,6 +235,15 @@ impl Reader {
         match providers.resolve(value) {
             Ok(found) if !text::is_valid(&found.value) => {
                 self.problem(Some(origin.clone()), name, None, NOT_UTF_8.to_owned());
+                None
+            }
+            Ok(found)
+                if !found.unknown.is_empty()
+                    && key_of(name).is_some_and(|key| is_own_secret(key.name, value)) =>
+            {
+                let rule = "a ${provider:key} placeholder cannot be resolved, and would itself be \
+                            the secret: check config.providers, and the variable or file";
+                self.problem(Some(origin.clone()), name, None, rule.to_owned());
                 None
             }
             Ok(found) => {

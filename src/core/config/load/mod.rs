@@ -20,6 +20,7 @@ mod environment;
 pub mod given;
 pub mod java;
 pub mod properties;
+mod protections;
 mod providers;
 pub mod text;
 pub(super) mod typed;
@@ -324,6 +325,8 @@ struct Loader {
     unknown_keys: UnknownKeys,
     /// Keys without a meaning here, with the line that says so.
     ignored: BTreeMap<String, Warning>,
+    /// Ignored keys that were meant as a protection, with their origin and its name.
+    mistaken: BTreeMap<String, (Origin, String)>,
 }
 
 impl Loader {
@@ -396,6 +399,11 @@ impl Loader {
     fn unknown(&mut self, given: &Given) {
         let (name, origin) = (given.name.as_str(), given.origin.clone());
         let (prefix, base) = split_listener_prefix(name);
+        if let Some(key) = protections::find_intended(base) {
+            let intended = format!("{}{key}", name.strip_suffix(base).unwrap_or_default());
+            self.mistaken.insert(name.to_owned(), (origin.clone(), intended));
+        }
+
         if let Some(why) = ignored::find(base) {
             let instead = why.instead.map(|k| format!("; see {k}")).unwrap_or_default();
             let line = format!("{name} is ignored: {}{instead}", why.reason);
@@ -432,6 +440,20 @@ impl Loader {
     }
 
     fn finish(mut self) -> Result<Loaded, Problems> {
+        for (name, (origin, intended)) in self.mistaken {
+            if self.settings.contains_key(&intended) {
+                continue;
+            }
+            let fix = match &origin {
+                Origin::Environment(variable) => environment::like(variable, &intended),
+                _ => intended,
+            };
+            let rule = format!(
+                "no such server configuration key, so the default would apply; did you mean {fix}?"
+            );
+            self.reader.problem(Some(origin), &name, None, rule);
+        }
+
         if !self.reader.problems.is_empty() {
             return Err(Problems(self.reader.problems));
         }
@@ -512,7 +534,7 @@ mod tests {
     #[test]
     fn keys_without_meaning_are_listed_once_with_the_reason() {
         let loaded = from_text(
-            "node.id=1\nzookeeper.connect=a\nzookeeper.connect=b\nretention.ms=5\n\
+            "node.id=1\nzookeeper.connect=a\nzookeeper.connect=b\nsegment.bytes=5\n\
              num.partitions=1\nnum.partitions=2\ncruise.control.metrics.topic=x\n\
              num.io.treads=8\nstrimzi.authorization=y\nstrimzi.authorization=\"~/z\n",
         )
@@ -525,8 +547,8 @@ mod tests {
                  configuration key",
                 "server.properties:8: num.io.treads is ignored: no such configuration key; did \
                  you mean num.io.threads?",
-                "server.properties:4: retention.ms is ignored: it is a topic config, not a server \
-                 config; see log.retention.ms",
+                "server.properties:4: segment.bytes is ignored: it is a topic config, not a server \
+                 config; see log.segment.bytes",
                 "server.properties:9: strimzi.authorization is ignored: no such configuration key",
                 "server.properties:2: zookeeper.connect is ignored: ZooKeeper is not used; the \
                  controller quorum replaces it; see controller.quorum.voters",
