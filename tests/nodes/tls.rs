@@ -104,6 +104,28 @@ fn produce_and_consume(cluster: &Cluster, client: &str) {
 }
 
 #[test]
+fn the_systems_cas_do_not_authenticate_clients() {
+    let mut cluster = Cluster::unformatted(&[Roles::Both]);
+    let settings = cluster.settings(
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SAFE:SSL\n\
+         ssl.keystore.location=DIR/node.pem\nssl.client.auth=required\n",
+    );
+    let node = cluster.node_mut(1);
+    let own = Authority::new("ca").sign("node1", &["localhost"]);
+    fs::write(node.dir.join("node.pem"), own).unwrap();
+    let (open, controller) = (node.address(), node.controller_address());
+    let listeners = format!("PLAINTEXT://{open},CONTROLLER://{controller},SAFE://{}", safe(node));
+    node.configure(&format!("{settings}listeners={listeners}\n"));
+    node.format(CLUSTER_ID, &[]);
+
+    let mut check = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let output = check.args(["config", "check"]).arg(node.config()).output().unwrap();
+
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("no CA is trusted"), "{output:?}");
+}
+
+#[test]
 fn a_cluster_speaks_tls_with_certificates_on_both_sides() {
     let (ca, other) = (Authority::new("ca"), Authority::new("other"));
     let cluster = cluster(&ca, "SSL", "ssl.client.auth=required\n");

@@ -121,7 +121,8 @@ keys! {
     "ssl.keystore.certificate.chain": password().per_broker();
     /// Password of the private key.
     "ssl.key.password": password().per_broker();
-    /// Truststore file; the system's CA certificates when not set.
+    /// Truststore file. When not set, the system's CA certificates verify servers, but never
+    /// clients.
     "ssl.truststore.location": string().per_broker().path();
     /// Password of the truststore.
     "ssl.truststore.password": password().per_broker();

@@ -108,18 +108,18 @@ impl Server {
         let (provider, mut with_crls) = (provider(tls), None);
         let clients: Arc<dyn ClientCertVerifier> = match tls.client_auth {
             ClientAuth::None => Arc::new(NoClientAuth),
+            // Public CAs sign for anyone, so the system's must not decide who is a client.
+            _ if tls.trusted.is_none() => {
+                let why = "ssl.client.auth requests client certificates, but no CA is trusted: \
+                           set it to a file with the clients' CA"
+                    .to_owned();
+                let key = "ssl.truststore.location".to_owned();
+                return Err(TlsError::Settings { key, why });
+            }
             client_auth => {
                 let trusted =
                     Arc::new(store::trusted(tls.trusted.as_ref(), fs)?.unless_revoked(crls));
                 with_crls = crls.map(|_| Arc::clone(&trusted));
-                if trusted.subjects().is_empty() {
-                    let why =
-                        "ssl.client.auth requests client certificates, but no CA is trusted: \
-                         set it to a file with the clients' CA"
-                            .to_owned();
-                    let key = "ssl.truststore.location".to_owned();
-                    return Err(TlsError::Settings { key, why });
-                }
                 Arc::new(OfClients { trusted, is_mandatory: client_auth == ClientAuth::Required })
             }
         };
