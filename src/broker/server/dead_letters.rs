@@ -1,7 +1,7 @@
 //! Dead-letter queues of share groups (KIP-1191; `ShareGroupDLQStateManager`): records that a group
-//! is done with although nobody accepted them go to a topic that the group names. Whatever fails
-//! for a passing reason is tried again for a while; then the records are finished with, and the
-//! broker's log says so.
+//! is done with although nobody accepted them go to a topic that the group names. They wait for as
+//! long as an outage lasts, and the group's start offset with them. Only if the queue's configuration
+//! rejects them are they archived without a dead letter, which the broker's log says.
 //!
 //! A record may come twice, where a response was lost or the partition's leader changed meanwhile.
 
@@ -38,7 +38,6 @@ use crate::{
 /// The version that brokers of this cluster speak: topics go by id.
 const VERSION: i16 = 13;
 const CLIENT_ID: &str = "share-group-dlq";
-const ATTEMPTS: u32 = 5;
 /// The pause after the first failure; each further one is twice as long, up to the longest.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -88,27 +87,19 @@ struct Destination {
 /// Carries records to the queue of their group; ends when they are there, or cannot get there.
 pub async fn put(broker: &Arc<Broker>, key: &ShareKey, epoch: i32, letters: Vec<DeadLetters>) {
     let mut left = VecDeque::from(letters);
-    let (mut failures, mut backoff) = (0, Backoff::new(FIRST_PAUSE, LONGEST_PAUSE));
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     let why = loop {
         let before = left.front().copied();
         let why = match try_put(broker, key, epoch, &mut left).await {
             Ok(()) | Err(Failure::Left) => return,
             Err(Failure::Final(why)) => break why,
-            Err(e @ Failure::Source(_)) => {
-                let (group, topic, partition) = (&*key.group, key.topic, key.partition);
-                tracing::warn!(group, %topic, partition, "Dead letters are delayed: {e}");
-                tokio::time::sleep(backoff.next_delay()).await;
-                continue;
-            }
             Err(passing) => passing.to_string(),
         };
+        let (group, topic, partition) = (&*key.group, key.topic, key.partition);
+        tracing::warn!(group, %topic, partition, "Dead letters are delayed: {why}");
+
         if left.front().copied() != before {
-            failures = 0;
             backoff.reset();
-        }
-        failures += 1;
-        if failures == ATTEMPTS {
-            break why;
         }
         tokio::time::sleep(backoff.next_delay()).await;
     };
@@ -130,7 +121,7 @@ async fn try_put(
     epoch: i32,
     left: &mut VecDeque<DeadLetters>,
 ) -> Result<(), Failure> {
-    let to = Arc::new(destination(broker, key).await?);
+    let to = Arc::new(destination(broker, key, epoch).await?);
     let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
     let mut peer = PeerClient::connect(&to.host, to.port, &config).await?;
     while let Some(letters) = left.front().copied() {
@@ -158,8 +149,17 @@ pub fn settings_of(broker: &Broker, image: &Image, group: &str) -> ShareGroupSet
     ShareGroupSettings::of(&own, &context::layers(&broker.settings, broker.node_id, image))
 }
 
-async fn destination(broker: &Arc<Broker>, key: &ShareKey) -> Result<Destination, Failure> {
+async fn destination(
+    broker: &Arc<Broker>,
+    key: &ShareKey,
+    epoch: i32,
+) -> Result<Destination, Failure> {
     let image = broker.image();
+    let source = image.topics().by_id(key.topic).and_then(|topic| topic.partition(key.partition));
+    if source.is_none_or(|partition| partition.leader_epoch > epoch) {
+        return Err(Failure::Left);
+    }
+
     let of_group = settings_of(broker, &image, &key.group);
     let name = of_group.dead_letter_topic.as_str();
     if name.is_empty() {

@@ -1,7 +1,7 @@
 //! Dead-letter queues of share groups (KIP-1191) on real nodes: what a group gives up is in the
 //! topic that it names, once it is written, and after a kill -9, too.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use rdkafka::{
     ClientConfig, Message as _,
@@ -14,7 +14,7 @@ use super::{
     fetch::{ACCEPT, Member, REJECT, RELEASE},
     make_shared,
 };
-use crate::harness::{Node, eventually, read, requests};
+use crate::harness::{Cluster, Node, Roles, eventually, read, requests};
 
 const MAKES: &str = "errors.deadletterqueue.auto.create.topics.enable=true\n";
 
@@ -156,4 +156,30 @@ async fn a_dead_letter_waits_for_its_value_in_tiered_storage() {
     eventually("the record is remote", || local().unwrap() == "orders:0:1\n");
     assert_eq!(a.say(topic, &[(0, 0, &[REJECT])]).await, ErrorCode::None);
     assert_eq!(read(node.client(), "dlq.orders", 1, 1)[0].payload().map(<[u8]>::len), Some(20));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_outlasts_an_outage_of_its_queue() {
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
+    let node = cluster.node(1);
+    let enable = [("errors.deadletterqueue.group.enable", "true")];
+    node.make(&requests::with(requests::place("dlq.orders", &[&[2]]), &enable));
+    let queue = [("errors.deadletterqueue.topic.name", Some("dlq.orders"))];
+    assert_eq!(node.alter((requests::GROUP, GROUP), &queue).error_code, ErrorCode::None);
+    for topic in ["__consumer_offsets", "__share_group_state"] {
+        node.make(&requests::place(topic, &[&[1]]));
+    }
+    cluster.node_mut(2).stop();
+
+    let mut a = Member::of(cluster.node(1), "a").await;
+    let topic = make_shared(&mut a.raw, "orders", 1).await;
+    append(&mut a.raw, "orders", Batch::of(1, 20, 0)).await;
+    assert_eq!(a.fetch(topic, 1).await, [(0, 0, 1)]);
+    assert_eq!(a.say(topic, &[(0, 0, &[REJECT])]).await, ErrorCode::None);
+    // Longer than five attempts.
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert!(!cluster.node(1).log().contains("Archiving records"));
+
+    cluster.node_mut(2).restart();
+    letters(cluster.node(1), "dlq.orders", 0..1);
 }
