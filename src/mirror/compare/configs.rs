@@ -61,6 +61,14 @@ fn shown(values: &BTreeMap<String, Vec<String>>) -> String {
     each.collect::<Vec<_>>().join(" or ")
 }
 
+/// The keys that turn schema validation on.
+fn validations(entries: &[Entry]) -> impl Iterator<Item = &str> {
+    let is_on = |entry: &&Entry| {
+        entry.name.ends_with(".schema.validation") && entry.value.as_deref() == Some("true")
+    };
+    entries.iter().filter(is_on).map(|entry| entry.name.as_str())
+}
+
 impl Comparison {
     pub(super) fn topic_configs(
         &mut self,
@@ -80,12 +88,14 @@ impl Comparison {
             for entry in first.iter().filter(|e| is_copied(e) && is_own(e) && e.value.is_none()) {
                 not_compared(format!("{}, whose value the source hides", entry.name));
             }
-            let mut note = |note| notes.entry(note).or_default().push(name.clone());
-            for entry in first.iter().filter(|e| {
-                e.name.ends_with(".schema.validation") && e.value.as_deref() == Some("true")
-            }) {
-                note(format!("{} is not copied: set it again after the switch", entry.name));
+            let validated_here: Vec<_> =
+                own.by_broker.values().flat_map(|entries| validations(entries)).collect();
+            for key in validations(first).filter(|key| !validated_here.contains(key)) {
+                self.differences.push(format!(
+                    "topic {name}: {key} is true at the source, and is not copied: set it here"
+                ));
             }
+            let mut note = |note| notes.entry(note).or_default().push(name.clone());
             Wanted::new(first, &BTreeMap::new()).notes.into_iter().for_each(&mut note);
             let (ours, unset) = (by_value(own), BTreeMap::from([("unset".to_owned(), Vec::new())]));
             for (key, theirs) in by_value(there) {
