@@ -3,7 +3,8 @@
 //! A list from the brokers that are up looks like a complete list. So whatever queries several
 //! brokers, coordinators or objects returns a [`Partial`], whose value is private: the caller gets
 //! it only by passing the gaps on, or by failing if there are any. The tools pass them to
-//! `output::accept`, and the web console to the warnings of its page.
+//! `output::accept`, where an [outage](Gap::is_outage) fails the command, and the web console to
+//! the warnings of its page.
 //!
 //! A flag beside the value, or a second call that checks the first, is forgotten in the next
 //! report. An error instead of the value would hide the healthy part of a cluster during an outage.
@@ -44,9 +45,12 @@ pub enum Gap {
     /// Any other object or check, such as a bucket whose listing timed out.
     #[error("{what} could not be checked: {why}")]
     Unchecked { what: String, why: String },
-    /// A gap that its report has worded already.
+    /// An outage that its report has worded already.
     #[error("{0}")]
     Other(String),
+    /// What this user or command cannot see in a healthy cluster either, worded by its report.
+    #[error("{0}")]
+    OutOfReach(String),
 }
 
 impl Gap {
@@ -63,6 +67,11 @@ impl Gap {
         Self::Unchecked { what: what.to_string(), why: why.to_string() }
     }
 
+    /// Whether the gap ends when the cluster is healthy again.
+    pub const fn is_outage(&self) -> bool {
+        !matches!(self, Self::Hidden { .. } | Self::EmptyBrokerDown(_) | Self::OutOfReach(_))
+    }
+
     /// Scripts may rely on `kind`, but not on the wording of `message`.
     pub fn to_json(&self) -> Value {
         let kind = match self {
@@ -73,7 +82,7 @@ impl Gap {
             Self::Coordinator(_) => "coordinator",
             Self::Partitions(_) => "partitions",
             Self::Hidden { .. } => "hidden",
-            Self::Unchecked { .. } | Self::Other(_) => "unchecked",
+            Self::Unchecked { .. } | Self::Other(_) | Self::OutOfReach(_) => "unchecked",
         };
         json!({ "kind": kind, "message": self.to_string() })
     }

@@ -60,7 +60,7 @@ pub fn run(arguments: Arguments) -> ExitCode {
 
 fn carry_out(a: &Arguments) -> Result<Table, AdminError> {
     let mut admin = a.servers.admin(None)?;
-    let mut groups = output::accept_list(admin::run(admin.groups(&[], &[]))?);
+    let mut groups = output::accept(admin::run(admin.groups(&[], &[]))?);
     groups.retain(|g| is_shown(g, a));
     let row = |g: ListedGroup| {
         vec![g.group_id.into(), type_name(&g.group_type).into(), g.protocol_type.into()]
@@ -81,12 +81,12 @@ pub(super) fn select_all(
 ) -> Result<Vec<String>, AdminError> {
     let ids: Partial<Vec<String>> = listed.map(|all| all.into_iter().map(|g| g.group_id).collect());
     if !is_change {
-        return Ok(output::accept_list(ids));
+        return Ok(output::accept(ids));
     }
 
     let mut gaps = Gaps::new();
     let ids = ids.accept(&mut gaps);
-    let is_outage = gaps.iter().any(|gap| !matches!(gap, Gap::Hidden { .. }));
+    let is_outage = gaps.iter().any(Gap::is_outage);
     output::warn(gaps);
 
     if is_outage {

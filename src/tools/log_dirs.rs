@@ -56,7 +56,7 @@ async fn describe(
 ) -> Result<String, AdminError> {
     let mut brokers = if wanted.is_empty() {
         let topics = Some(topics).filter(|topics| !topics.is_empty());
-        output::accept_list(admin.brokers_for(topics).await?)
+        output::accept(admin.brokers_for(topics).await?)
     } else {
         admin.describe_cluster(false).await?.brokers
     };
@@ -72,7 +72,7 @@ async fn describe(
     }
     brokers.retain(|b| wanted.is_empty() || wanted.contains(&b.broker_id));
 
-    let responses = output::accept_list(admin.log_dirs(&brokers).await?);
+    let responses = output::accept(admin.log_dirs(&brokers).await?);
     let ids = args::joined(responses.keys());
     let found: Value = responses.into_iter().map(|(id, dirs)| object(id, dirs, topics)).collect();
     let all = table::json(json!({ "version": 1, "brokers": found }));

@@ -35,6 +35,9 @@ static UNWRITABLE: AtomicBool = AtomicBool::new(false);
 /// Whether a part of the command failed, and the rest went on.
 static FAILED: AtomicBool = AtomicBool::new(false);
 
+/// See [`begin_change`].
+static IS_CHANGE: AtomicBool = AtomicBool::new(false);
+
 /// The gaps that were reported.
 static GAPS: Mutex<Gaps> = Mutex::new(Gaps::new());
 
@@ -57,7 +60,7 @@ pub fn is_json() -> bool {
     IS_JSON.load(Relaxed)
 }
 
-/// Whether a missing group or a partial result is a failure. In Kafka's tools it is not.
+/// Whether a missing group is a failure. In Kafka's tools it is not.
 pub(crate) fn is_strict() -> bool {
     is_json() || is_short_form()
 }
@@ -85,7 +88,7 @@ fn reported_gaps() -> MutexGuard<'static, Gaps> {
 }
 
 /// Reports what the result lacks, each gap once: on standard error, and in the JSON object that
-/// [`render`] or [`report`] gives later. The exit code is the caller's.
+/// [`render`] or [`report`] gives later. An outage also sets the exit code: see [`conclude`].
 pub fn warn(gaps: impl IntoIterator<Item = Gap>) {
     for gap in gaps {
         let line = format!("Warning: the result is incomplete: {gap}");
@@ -104,23 +107,18 @@ pub fn accept<T>(partial: Partial<T>) -> T {
     seen
 }
 
-/// [`accept`] for a list of Kafka's tools, with their exit code: a request that failed gives 1, and
-/// what is offline gives 0 unless [`is_strict`]. A user's own permissions are no failure.
-pub(crate) fn accept_list<T>(partial: Partial<T>) -> T {
-    let mut gaps = Gaps::new();
-    let seen = partial.accept(&mut gaps);
+/// Declares that the command changes the cluster. Its exit code then says whether the change was
+/// made, because a script would repeat a change that failed.
+pub fn begin_change() {
+    IS_CHANGE.store(true, Relaxed);
+}
 
-    let is_failure = |gap: &Gap| match gap {
-        Gap::Broker { .. } | Gap::BrokerFenced(_) => true,
-        Gap::Hidden { .. } | Gap::EmptyBrokerDown(_) => false,
-        _ => is_strict(),
-    };
-    if gaps.iter().any(is_failure) {
-        record_failure();
-    }
-
-    warn(gaps);
-    seen
+/// The exit code of the process, whose command returned `code`. It is decided here, for all
+/// commands and formats, that an answer which an outage left incomplete is a failure.
+#[must_use]
+pub fn conclude(code: ExitCode) -> ExitCode {
+    let is_incomplete = !IS_CHANGE.load(Relaxed) && reported_gaps().iter().any(Gap::is_outage);
+    if is_incomplete && code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code }
 }
 
 /// `data` as a line. An array has no place for the gaps, and its released form must stay.

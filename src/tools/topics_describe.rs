@@ -49,9 +49,8 @@ struct Seen<'a> {
     live: &'a BTreeSet<i32>,
 }
 
-/// Describes the requested topics, or all. Without the controller it prints what the
-/// broker knows, and keeps the released exit code 1: an empty list of offline partitions proves
-/// nothing then.
+/// Describes the requested topics, or all. Without the controller it prints what the broker knows,
+/// and reports a gap: an empty list of offline partitions proves nothing then.
 ///
 /// # Errors
 /// See [`AdminError`].
@@ -74,9 +73,7 @@ pub(super) async fn describe(
     let live = admin.describe_cluster(false).await?.brokers;
     let live: BTreeSet<i32> = live.iter().map(|b| b.broker_id).collect();
 
-    let moves = Box::pin(reassignments(&mut admin, &topics)).await?;
-    let code = if moves.is_complete() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-    let moves = crate::output::accept(moves);
+    let moves = crate::output::accept(Box::pin(reassignments(&mut admin, &topics)).await?);
 
     let (none, mut objects) = (Moves::new(), Vec::new());
     for topic in topics.values() {
@@ -92,7 +89,7 @@ pub(super) async fn describe(
     if a.json {
         out.push_str(&table::json(objects));
     }
-    Ok(code)
+    Ok(ExitCode::SUCCESS)
 }
 
 /// The requested names: an id overrides an expression.

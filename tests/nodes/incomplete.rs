@@ -1,4 +1,4 @@
-//! Does a report say what it could not see, and keep its exit code?
+//! Does a report say what it could not see, and fail if an outage is the cause?
 
 use std::{fs, process::Command, thread, time::Duration};
 
@@ -18,7 +18,9 @@ const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
 /// Each report, and what it lacks without broker 2.
-const REPORTS: [(&str, &str); 9] = [
+const REPORTS: [(&str, &str); 11] = [
+    ("group list", NO_GROUPS),
+    ("balance status", "broker 2 is down"),
     ("consumer-groups --list", NO_GROUPS),
     ("consumer-groups --describe --all-groups", NO_GROUPS),
     ("share-groups --list", NO_GROUPS),
@@ -56,6 +58,9 @@ impl Ran {
 }
 
 fn run(node: &Node, line: &str) -> Ran {
+    if line.starts_with("group ") {
+        return run_line(&format!("{line} -b {}", node.address()));
+    }
     let (tool, rest) = line.split_once(' ').unwrap_or((line, ""));
     run_line(&format!("{tool} --bootstrap-server {} {rest}", node.address()))
 }
@@ -116,7 +121,7 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
     ] {
         eventually(tool, || {
             let ran = run(node, &format!("{tool} --command-config {}", file.display()));
-            ran.warns("broker 2") && ran.out.contains(seen)
+            !ran.is_success && ran.warns("broker 2") && ran.out.contains(seen)
         });
     }
     assert!(view(node, "/maintenance").contains("not respond"));
@@ -126,22 +131,22 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
     let node = cluster.node(1);
     eventually("it is fenced", || node.metadata().is_some_and(|m| m.brokers.len() == 1));
     for (line, gap) in REPORTS {
-        let ran = run(node, line);
-        assert!(ran.is_success && ran.warns(gap), "{line}: {ran:?}");
+        for line in [line, &format!("{line} --output json")] {
+            let ran = run(node, line);
+            assert!(!ran.is_success && ran.warns(gap), "{line}: {ran:?}");
+        }
     }
     for (path, gap) in PAGES {
         let page = view(node, path);
         assert!(page.contains("The result is incomplete") && page.contains(gap), "{path}: {page}");
     }
-    for line in [
-        "groups --list --output json",
-        "consumer-groups --list --json",
-        "consumer-groups --delete --all-groups",
-    ] {
+    for line in ["consumer-groups --list --json", "consumer-groups --delete --all-groups"] {
         let ran = run(node, line);
         assert!(!ran.is_success && ran.warns(NO_GROUPS), "{line}: {ran:?}");
         assert!(!ran.out.contains("successful"), "{line}: {ran:?}");
     }
+    let ran = run(node, "balance cancel");
+    assert!(ran.is_success && ran.warns("broker 2 is down"), "the change was made: {ran:?}");
     let ran = run(node, "transactions find-hanging --broker-id 2");
     assert!(!ran.is_success && ran.err.contains("broker 2 is down or does not exist"), "{ran:?}");
 }

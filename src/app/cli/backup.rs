@@ -158,6 +158,10 @@ async fn execute(command: Command, data: &mut Value) -> Result<Report, String> {
     | Command::Enable(cluster)
     | Command::Now { cluster, .. }
     | Command::Expire { cluster, .. }) = &command;
+    if !matches!(command, Command::Status { .. } | Command::Expire { execute: false, .. }) {
+        output::begin_change();
+    }
+
     let admin = &mut cluster.connect().map_err(text)?;
     match command {
         Command::Status { wait, .. } => status(admin, Duration::from_secs(wait), data).await,

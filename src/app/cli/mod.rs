@@ -58,7 +58,10 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         [_, command, flag, rest @ ..] if command == "dev" && flag == dev::reaper::FLAG => {
             dev::reaper::run(rest.first().map(AsRef::as_ref))
         }
-        _ => line::parse(&words).map_or_else(|code| code, |(command, words)| command.run(&words)),
+        _ => match line::parse(&words) {
+            Ok((command, words)) => tools::output::conclude(command.run(&words)),
+            Err(code) => code,
+        },
     }
 }
 

@@ -319,6 +319,7 @@ fn confirm(a: &Confirm) -> Result<String, String> {
                  or accept the above with --yes",
             ));
         }
+        output::begin_change();
         recover::lift_hold(client).await?;
         report("lifted", &pending);
         Ok("the hold is lifted: automatic deletion has resumed\n".to_owned())

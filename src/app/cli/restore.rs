@@ -160,6 +160,7 @@ fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
 }
 
 fn restore(a: &Run) -> Result<String, String> {
+    output::begin_change();
     let properties = ClientProperties::read(a.command_config.as_deref())?;
     let options = Options {
         replication_factor_max: a.max_replication_factor.unwrap_or(i32::MAX),

@@ -163,7 +163,7 @@ pub(super) async fn check_point(tier: &Tier, chosen: &Chosen) -> Option<Problem>
         Verdict::Own => None,
         Verdict::Foreign(text) => Some(Risk::OtherCluster.problem(text)),
         Verdict::Unknown(why) => {
-            output::warn([Gap::unchecked(subject, why)]);
+            output::warn([Gap::OutOfReach(format!("{subject} could not be checked: {why}"))]);
             None
         }
     }

@@ -146,7 +146,7 @@ pub(super) async fn hidden_from_prune(
         let is_denied =
             found.topics.iter().any(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
         gaps.extend(is_denied.then(|| {
-            Gap::Other(format!(
+            Gap::OutOfReach(format!(
                 "--prune topics={} may cover topics that this user cannot see: \
                  that needs Describe on all of them",
                 scope.text

@@ -237,6 +237,8 @@ fn unregister(
     broker_id: i32,
     lose_deleted_topics: bool,
 ) -> Result<String, AdminError> {
+    crate::output::begin_change();
+
     // Controllers do not describe topics.
     let topics = admin::run(async {
         let topics = if admin.speaks_to_controllers() {

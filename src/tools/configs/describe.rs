@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{
     super::{
         admin::{Admin, AdminError, configs::Kind},
-        output::accept_list,
+        output::accept,
         table,
     },
     entity::Entity,
@@ -61,7 +61,7 @@ pub(super) async fn describe(
             vec![name.clone()]
         }
         None => {
-            let mut names = Vec::from_iter(accept_list(names(admin, entity.kind, None).await?));
+            let mut names = Vec::from_iter(accept(names(admin, entity.kind, None).await?));
             // Their defaults, too.
             names.extend((entity.kind == Kind::Broker).then(String::new));
             names
@@ -94,11 +94,11 @@ async fn read_configs(
 
     let of_brokers = if lists_brokers {
         let ids: BTreeSet<i32> = names.iter().filter_map(|name| name.parse().ok()).collect();
-        let brokers = accept_list(admin.running_brokers(&ids).await?);
+        let brokers = accept(admin.running_brokers(&ids).await?);
         let send = |id: i32, mut client: Admin| async move {
             client.configs(kind, &id.to_string(), true).await
         };
-        accept_list(admin.call_brokers(&brokers, send).await?)
+        accept(admin.call_brokers(&brokers, send).await?)
     } else {
         BTreeMap::new()
     };
@@ -121,7 +121,7 @@ async fn exists(admin: &mut Admin, kind: Kind, name: &str) -> Result<bool, Admin
     if is_listed {
         gaps.clear();
     }
-    Ok(accept_list(Partial::new(is_listed, gaps)))
+    Ok(accept(Partial::new(is_listed, gaps)))
 }
 
 /// The names of all that there are. See [`Admin::visible_topics`] for `named`.

@@ -32,7 +32,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
         committed = admin.committed_of_groups(&ids, &coordinators).await?;
         let assigned = groups.values().flat_map(|g| &g.members).flat_map(|m| &m.assignment);
         let all = committed.values().flat_map(BTreeMap::keys).chain(assigned).cloned().collect();
-        ends = output::accept_list(available(admin, &all, LATEST).await?);
+        ends = output::accept(available(admin, &all, LATEST).await?);
     }
     let mut objects: Vec<Value> = Vec::new();
     for (id, group) in groups {

@@ -3,7 +3,7 @@
 use super::{
     super::{
         admin::{Admin, AdminError, groups::type_name},
-        output::{accept_list, print},
+        output::{accept, print},
         table::{Cell, Table, Width, json},
     },
     Arguments,
@@ -30,7 +30,7 @@ const TYPES: [&str; 2] = ["Consumer", "Classic"];
 pub(super) async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     let states = named(a.state.as_deref(), &STATES, "Invalid state list", "Valid states are")?;
     let types = named(a.kind.as_deref(), &TYPES, "Invalid types list", "Valid types are")?;
-    let groups = accept_list(admin.consumer_groups(&states, &types).await?);
+    let groups = accept(admin.consumer_groups(&states, &types).await?);
     let longest = groups.iter().map(|g| g.group_id.chars().count()).max().unwrap_or(0).max(15);
     let shown = |column: &str| match column {
         "TYPE" => a.json || a.kind.is_some(),

@@ -176,7 +176,12 @@ pub(super) async fn examine(
     }
     for (id, (Replica { topic, partition, .. }, code)) in unknown {
         let subject = format!("log ends on broker {id}, such as that of {topic}-{partition}");
-        brokers.out.push(Finding::out_of_reach(subject, code));
+        brokers.out.push(match code {
+            ErrorCode::UnsupportedVersion
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TopicAuthorizationFailed => Finding::out_of_reach(subject, code),
+            _ => Finding::failed(subject, code),
+        });
     }
     brokers.out
 }

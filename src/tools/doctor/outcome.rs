@@ -64,7 +64,11 @@ impl Finding {
     }
 
     pub(super) fn to_gap(&self) -> Option<Gap> {
-        matches!(self.kind, Kind::Failed | Kind::OutOfReach).then(|| Gap::Other(self.what.clone()))
+        match self.kind {
+            Kind::Failed => Some(Gap::Other(self.what.clone())),
+            Kind::OutOfReach => Some(Gap::OutOfReach(self.what.clone())),
+            Kind::Note | Kind::Problem(_) => None,
+        }
     }
 
     pub(super) const fn is_problem(&self) -> bool {
@@ -111,9 +115,7 @@ impl<'a> Check<'a> {
             return Finding::out_of_reach(subject, error);
         }
         match error.code() {
-            Some(ErrorCode::UnsupportedVersion | ErrorCode::BrokerNotAvailable) => {
-                Finding::out_of_reach(subject, error)
-            }
+            Some(ErrorCode::UnsupportedVersion) => Finding::out_of_reach(subject, error),
             Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed) => {
                 Finding::failed(subject, format_args!("{error} (it needs {needs})"))
             }
@@ -207,7 +209,7 @@ mod tests {
         let refused = |code| AdminError::Rejected { code, message: None };
         for (error, is_success) in [
             (AdminError::Unsupported(ApiKey::VltavaTier), true),
-            (refused(ErrorCode::BrokerNotAvailable), true),
+            (refused(ErrorCode::BrokerNotAvailable), false),
             (refused(ErrorCode::ClusterAuthorizationFailed), false),
             (refused(ErrorCode::RequestTimedOut), false),
             (AdminError::usage("unreadable"), false),

@@ -217,7 +217,7 @@ fn of_transactions(id: i32, report: &NodeReport) -> Vec<Finding> {
     };
 
     let subject = format!("hanging transactions on broker {id}");
-    let gap = report.hanging_unknown.iter().map(|why| Finding::out_of_reach(&subject, why));
+    let gap = report.hanging_unknown.iter().map(|why| Finding::failed(&subject, why));
     report.hanging.iter().map(finding).chain(gap).collect()
 }
 

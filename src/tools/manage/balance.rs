@@ -56,6 +56,10 @@ async fn balance(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErro
         Action::Status => action::STATUS,
         Action::Cancel => action::CANCEL,
     };
+    if matches!(a.action, Action::Run | Action::Cancel) {
+        crate::output::begin_change();
+    }
+
     let request = ManageRequest { action, throttle: a.throttle.unwrap_or(0), ..Default::default() };
     let cancels =
         a.action == Action::Cancel && client.manage(&ManageRequest::default()).await?.is_running;

@@ -134,6 +134,7 @@ pub(super) async fn check(
     deleted: &RestorableTopic,
     limit: Duration,
 ) -> Partial<Verdict> {
+    crate::output::begin_change();
     if client.speaks_to_controllers() {
         return unchecked("that needs --bootstrap-server.");
     }

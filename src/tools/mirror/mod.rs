@@ -362,7 +362,7 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
         if let Some(late) = set.get(LATE) {
             note(&format!("Warning: keep the source's disks unless you have saved these: {late}"));
         }
-        warn([Gap::Other(status::WATCH_LIMITS.to_owned())]);
+        warn([Gap::OutOfReach(status::WATCH_LIMITS.to_owned())]);
         if !execute {
             return Ok(format!(
                 "The mirror has ended. --execute stops watching {} and deletes no topics\n",

@@ -30,7 +30,7 @@ use crate::{
     base::ErrorCode,
     config::mirror::{CAUGHT_UP, LATE, Mirror, REPORT, STAGE, Stage},
     new_offsets::Offsets,
-    output::{accept_list, note, print, warn},
+    output::{accept, note, print, warn},
     table::{Cell, Table, Width},
     wire::{api::metadata::MetadataResponse, frame::ApiKey},
 };
@@ -153,7 +153,7 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
                     Brokers and partitions that are down are not checked";
         let late = set.get(LATE).map_or(none, |late| late);
         if as_json {
-            warn([Gap::Other(WATCH_LIMITS.to_owned())]);
+            warn([Gap::OutOfReach(WATCH_LIMITS.to_owned())]);
             let notes: Vec<_> = late.lines().collect();
             _ = print(&crate::table::json(serde_json::json!({
                 "source": former.source, "stage": "watching", "topics": [], "notes": notes,
@@ -168,7 +168,7 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         return Err(AdminError::Usage(text));
     };
     let known = here.metadata(None).await?;
-    let behind = accept_list(behind(here, &known).await?);
+    let behind = accept(behind(here, &known).await?);
     let stale = stale_topics(here, &known).await?;
     let stopped = stopped(&set).filter(|_| mirror.stage != Stage::Ending);
     let doing = match mirror.stage {

@@ -120,6 +120,9 @@ async fn carry_out(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
     }
     let path = a.reassignment_json_file.as_deref().unwrap_or_else(|| "".as_ref());
     let wanted = plan::read(path).map_err(as_error)?;
+    if a.execute || a.cancel {
+        crate::output::begin_change();
+    }
     if a.execute {
         execute::execute(admin, a, wanted).await
     } else if a.cancel {

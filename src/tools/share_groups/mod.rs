@@ -239,7 +239,7 @@ async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
         })
     });
     let states = states.collect::<Result<Vec<_>, _>>()?;
-    let groups = output::accept_list(share_groups(admin, &states).await?);
+    let groups = output::accept(share_groups(admin, &states).await?);
     if a.state.is_none() && !a.json {
         _ = print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
         return Ok(());

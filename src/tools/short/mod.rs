@@ -2,8 +2,8 @@
 //!
 //! A verb runs one of Kafka's tools, or sends the [`Change`]s that `apply` and the web console send.
 //! Unlike in Kafka's tools, a name is never a pattern, values take units, errors go to standard
-//! error, and what is missing or incomplete gives 1. Those tools cannot adopt that: scripts rely on
-//! them as they are.
+//! error, and what is missing gives 1. Those tools cannot adopt that: scripts rely on them as they
+//! are.
 
 pub mod acl;
 pub mod group;

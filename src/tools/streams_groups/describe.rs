@@ -13,7 +13,7 @@ use super::{
             partitions::{EARLIEST, LATEST, TopicPartition},
         },
         new_offsets::{Offsets, available},
-        output::{accept_list, note, print},
+        output::{accept, note, print},
         table::{Cell, Table, Width, json},
     },
     Arguments, described, topology, wanted,
@@ -42,8 +42,8 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     if !a.topology && !a.members && a.state.is_none() {
         topics = admin.topics(&groups.iter().flat_map(inputs).collect()).await?;
         let all = groups.iter().flat_map(|group| partitions(group, &topics)).collect();
-        starts = accept_list(available(admin, &all, EARLIEST).await?);
-        ends = accept_list(available(admin, &all, LATEST).await?);
+        starts = accept(available(admin, &all, EARLIEST).await?);
+        ends = accept(available(admin, &all, LATEST).await?);
         committed = admin.committed_of_groups(&ids, &coordinators).await?;
     }
     let mut objects: Vec<Value> = Vec::new();

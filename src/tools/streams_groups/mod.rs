@@ -14,7 +14,7 @@ use clap::Parser;
 use super::{
     admin::{self, Admin, AdminError, KeyType},
     new_offsets::reset::ResetOptions,
-    output::{accept_list, error, exit_code, fail, print},
+    output::{accept, error, exit_code, fail, print},
     table::{Table, Width, json},
 };
 use crate::bootstrap::Servers;
@@ -164,7 +164,7 @@ pub(super) async fn described(
 }
 
 async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
-    let groups = accept_list(streams_groups(admin).await?);
+    let groups = accept(streams_groups(admin).await?);
     let Some(states) = a.state.as_deref().or_else(|| a.json.then_some("")) else {
         _ = print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
         return Ok(());

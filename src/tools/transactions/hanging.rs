@@ -178,7 +178,7 @@ async fn without_coordinator(
     if open.iter().all(|(_, p)| ids.contains_key(&p.producer_id)) {
         gaps.clear();
     }
-    let is_outage = gaps.iter().any(|gap| !matches!(gap, Gap::Hidden { .. }));
+    let is_outage = gaps.iter().any(Gap::is_outage);
     output::warn(gaps);
     if is_outage {
         let why = "it is unknown whether a transaction hangs, as a transaction coordinator is down \

@@ -184,7 +184,7 @@ async fn list(admin: &mut Admin, a: &List, as_json: bool) -> Result<String, Admi
         ..Default::default()
     };
     let mut rows = Vec::new();
-    for (broker, response) in output::accept_list(admin.call_coordinators(&request).await?) {
+    for (broker, response) in output::accept(admin.call_coordinators(&request).await?) {
         rows.extend(response.transaction_states.into_iter().map(|t| {
             [
                 t.transactional_id.into(),

@@ -82,7 +82,7 @@ fn records_above_the_high_watermark_of_the_source_are_a_difference() {
     assert_line(&output, "differs: ", "t-0 has 100 records above its high watermark at the source");
     assert_line(&output, "differs: ", "at the source are below min.insync.replicas");
     eventually("status doubts BEHIND", || {
-        done(copy, "mirror status").contains("unseen: partitions at the source are below")
+        super::status(copy).contains("unseen: partitions at the source are below")
     });
     let (examined, _) = run(copy, "doctor");
     assert!(examined.contains("is incomplete: unseen: partitions at the source"), "{examined}");
@@ -121,15 +121,15 @@ fn a_topic_that_waits_for_a_broker_of_the_source_is_named() {
     let copy = clusters.node(3);
     start_mirror(clusters.node(1), copy, "t");
     let gap = "topics u have no replica on a broker that responds";
-    eventually("status names it", || done(copy, "mirror status").contains(gap));
-    let output = done(copy, "mirror status");
+    eventually("status names it", || super::status(copy).contains(gap));
+    let output = super::status(copy);
     assert_line(&output, "not copied yet: ", gap);
     assert_line(&output, "Warning: the result is incomplete: ", gap);
     assert_line(&run(copy, "doctor").0, "the mirror of ", gap);
 
     clusters.node_mut(2).restart();
     eventually("it is copied", || {
-        let output = done(clusters.node(3), "mirror status");
+        let output = super::status(clusters.node(3));
         !output.contains(gap) && output.lines().any(|l| l.split_whitespace().eq(["u", "1", "0"]))
     });
 }

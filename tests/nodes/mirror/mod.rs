@@ -92,9 +92,16 @@ fn refused(node: &Node, args: &str) -> String {
     text
 }
 
+/// The output of `mirror status`, which fails exactly if it lacks something, such as a new lag.
+fn status(copy: &Node) -> String {
+    let (text, is_success) = run(copy, "mirror status");
+    assert_eq!(is_success, !text.contains("the result is incomplete"), "{text}");
+    text
+}
+
 /// Whether all records of a topic with three partitions are there, as the mirror sees it.
 fn is_whole(copy: &Node, topic: &str) -> bool {
-    let output = done(copy, "mirror status");
+    let output = status(copy);
     output.lines().any(|l| l.split_whitespace().eq([topic, "3", "0"]))
 }
 
@@ -430,7 +437,7 @@ fn promote_compares_the_clusters_and_reports_late_records() {
             "{output}"
         );
     }
-    assert!(done(copy, "mirror status").contains("copying"));
+    assert!(status(copy).contains("copying"));
     drop(member);
     let output = done(copy, "mirror promote --quiet 1 --accept-differences");
     assert!(output.contains("differs: topic both") && !output.contains("group g"), "{output}");
@@ -555,7 +562,7 @@ fn a_promotion_ends_with_its_command() {
     source.create("t", 3);
     done(copy, &format!("mirror create --source {}", source.address()));
     eventually("the topic is created", || topic_id(copy, "t").is_some());
-    let is_promoting = || done(copy, "mirror status").contains("ending once caught up");
+    let is_promoting = || status(copy).contains("ending once caught up");
     for (signal, options) in [("-INT", "--fence --timeout 600"), ("-KILL", "--timeout 4")] {
         let words =
             format!("mirror promote --quiet 600 {options} --bootstrap-server {}", copy.address());

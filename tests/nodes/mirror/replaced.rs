@@ -86,8 +86,8 @@ fn another_cluster_at_the_address_stops_the_mirror() {
     _ = ["t", "new"].map(|topic| other.create(topic, 1));
 
     let cause = format!("its cluster id is {OTHER_ID}, and the mirror is of {CLUSTER_ID}");
-    eventually("status says so", || done(copy, "mirror status").contains(&cause));
-    let status = done(copy, "mirror status");
+    eventually("status says so", || super::status(copy).contains(&cause));
+    let status = super::status(copy);
     assert!(status.contains(": stopped") && !status.contains("delete it"), "{status}");
     let output = refused(copy, "promote --quiet 1 --accept-differences --fence");
     assert!(output.contains(&cause), "{output}");
@@ -132,7 +132,7 @@ fn a_source_that_is_formatted_with_its_old_id_deletes_nothing() {
 
     await_pass(source, copy);
     assert_eq!(guards(copy), [true; 3]);
-    let status = done(copy, "mirror status");
+    let status = super::status(copy);
     assert!(status.contains("may be the last copy") && !status.contains("delete it"), "{status}");
 }
 
@@ -217,7 +217,7 @@ fn schema_ids_keep_their_meaning_after_a_mirror_of_selected_topics() {
     done(copy, &format!("{create} --without-schemas"));
     let cause = "topic _schemas is not mirrored, so the schema registry here would give the ids";
     assert_line(&refused(copy, "promote --quiet 1"), "differs: ", cause);
-    assert!(done(copy, "mirror status").contains(cause));
+    assert!(super::status(copy).contains(cause));
     done(copy, "mirror delete --execute");
 
     done(copy, &create);
@@ -240,7 +240,7 @@ fn schema_ids_are_not_given_again_after_a_failover_without_the_registrys_topic()
         &format!("mirror create --topics orders --without-schemas --source {}", source.address()),
     );
     let cause = "topic _schemas is not mirrored";
-    eventually("status names it", || done(copy, "mirror status").contains(cause));
+    eventually("status names it", || super::status(copy).contains(cause));
 
     assert_line(&run(copy, "mirror failover").0, "differs: ", cause);
     register(copy, "user");

@@ -102,7 +102,7 @@ fn a_copy_that_missed_a_compaction_is_not_promoted_until_it_is_copied_again() {
     let (source, copy) = (clusters.node(1), clusters.node(2));
     assert_eq!(keys(copy), ["erased", "aborted", "committed"]);
     assert_line(&refused(copy, "promote --quiet 1"), "differs: ", "t-0 has other records");
-    let status = done(copy, "mirror status");
+    let status = super::status(copy);
     assert!(status.lines().any(|line| line.split_whitespace().eq(["t", "1", "-"])), "{status}");
     for output in [status, run(copy, "doctor").0] {
         assert!(output.contains("topic t may keep deleted keys"), "{output}");
@@ -165,7 +165,7 @@ fn what_the_source_filters_is_reported() {
 
     // A failover cannot query the source, so the mirror must have found it out before.
     let hidden = "not copied: topics secret";
-    eventually("status names it", || done(copy, "mirror status").contains(hidden));
+    eventually("status names it", || super::status(copy).contains(hidden));
     assert!(run(copy, "doctor").0.contains(hidden));
     let (output, _) = run(copy, "mirror failover");
     assert_line(&output, "differs: ", hidden);
@@ -219,9 +219,23 @@ fn status_and_failover_name_a_topic_that_is_not_mirrored() {
     start_mirror(source, copy, "t");
     source.make(&requests::create("taken", 1, 1));
     let note = "topic taken is not mirrored";
-    eventually("status names it", || done(copy, "mirror status").contains(note));
+    eventually("status names it", || super::status(copy).contains(note));
     let output = done(copy, "mirror failover");
     assert!(output.contains("whole topics are missing") && output.contains(note), "{output}");
+}
+
+#[test]
+fn promote_does_not_turn_schema_validation_off() {
+    const KEY: &str = "confluent.value.schema.validation";
+    let clusters = clusters(1, 1, "");
+    let (source, copy) = (clusters.node(1), clusters.node(2));
+    source.make(&requests::with(requests::create("t", 1, 1), &[(KEY, "true")]));
+    start_mirror(source, copy, "t");
+
+    assert_line(&refused(copy, "promote --quiet 1"), "differs: ", KEY);
+
+    assert_eq!(copy.alter((requests::TOPIC, "t"), &[(KEY, Some("true"))]).error_message, None);
+    done(copy, "mirror promote --quiet 1");
 }
 
 #[test]

@@ -52,8 +52,10 @@ class Mirror:
         until(lambda: text in self.node.must(line), 30, f"{text} on the copy", pause=0.1)
 
     def create(self) -> Mirror:
-        for line in self.commands("Start"):
-            self.node.must(line)
+        create, status = self.commands("Start")
+        self.node.must(create)
+        # It fails until the lag of each new topic is known.
+        self.node.must(f"for _ in $(seq 100); do {status} && exit; sleep 0.3; done; exit 1")
         self.await_listed("topics", "orders")
         return self
 

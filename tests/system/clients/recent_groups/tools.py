@@ -7,11 +7,11 @@ from .cluster import DEGRADED
 from .stage import NONE, Classic, Stage, Streams, subscription, subtopology, whole
 
 
-def rows(s: Stage, tool: str, words: str) -> list[list[str]]:
+def rows(s: Stage, tool: str, words: str, expected_code: int = 0) -> list[list[str]]:
     """The table rows that the tool prints for the group, without their first column."""
     code, text = s.tool(tool, f"{words} --group {s.group}")
     found = [line.split()[1:] for line in text.splitlines() if line.startswith(s.group + " ")]
-    check(code == 0 and found, f"exit code {code}, or no rows:\n{text[:600]}")
+    check(code == expected_code and found, f"exit code {code}, or no rows:\n{text[:600]}")
     return found
 
 
@@ -36,7 +36,8 @@ def stopped_application(s: Stage, partitions: int = 1) -> tuple[str, str]:
 def describe_with_a_leaderless_partition(s: Stage) -> None:
     for partition in (0, 1):
         equal(s.commit(DEGRADED, 2, partition), NONE, "the commit")
-    found = [row[:5] for row in rows(s, "consumer-groups", "--describe --timeout 5000")]
+    # Kafka's tool exits with 0 although the answer is incomplete.
+    found = [row[:5] for row in rows(s, "consumer-groups", "--describe --timeout 5000", 0 if s.cluster.java else 1)]
     equal(found, [[DEGRADED, "0", "2", "5", "3"], [DEGRADED, "1", "2", "-", "-"]], "the rows")
 
 

@@ -81,6 +81,8 @@ EXPLAINED = [Reason(*row) for row in [
      "ours names the cause of the timeout"),
     ("consumer-groups", "degraded: no coordinator", r"([<>]|[<>]err) .*(FIND_COORDINATOR|COORDINATOR_NOT_AVAILABLE)",
      "ours names the cause of the timeout"),
+    *[(tool, "degraded: *", r"< exit 0|> exit 1", "an answer that an outage left incomplete fails")
+      for tool in ["consumer-groups", "log-dirs"]],
     ("console-*consumer", "degraded: *", r"< exit 0|> exit 1", UNREAD),
     ("console-share-consumer", "Kafka 3.9: no share groups", r"< exit 124|> exit 1|>err ",
      "Kafka's tool waits forever; ours names the version that share groups need"),

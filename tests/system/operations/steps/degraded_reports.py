@@ -34,6 +34,8 @@ from .recovery import surveys_of
 
 STATES = ["below-min-isr", "no-coordinator", "no-quorum", "frozen-broker", "failing-bucket", "hidden-topics"]
 WARNING = "the result is incomplete: "
+#: The warnings that only an outage causes.
+OUTAGE = rf"(?m){WARNING}(broker \d+ is down$|broker \d+ was fenced|the request to broker|a partition of|no leader reports)"
 #: A broker can be a controller too.
 DOWN = r"broker \d+|controller|quorum|leader|coordinator|in sync|cannot connect|respon[ds]|unavailable|lag of .* is unknown"
 #: A failure or a warning must name one of the troubles, or what follows from it.
@@ -210,6 +212,8 @@ def find_fault(report: Report, healthy: Result, result: Result, troubles: set[st
     """The kind of violation, and its reason."""
     if result.code not in (0, 1) or "panicked" in result.stderr:
         return "report-hangs" if result.code == -1 else "report-crashes", "it must end with a result or an error"
+    if not result.code and "hidden" not in troubles and re.search(OUTAGE, result.stderr):
+        return "incomplete-success", "an answer that an outage left incomplete must exit with 1"
     if (result.code or WARNING in result.stderr) and names_cause(healthy, result, troubles):
         return None
     if result.code > healthy.code:
