@@ -328,6 +328,22 @@ fn a_rollback_drops_protections_only_by_name() {
 }
 
 #[test]
+fn a_rollback_names_deleted_topics_and_waits_only_for_those_kept_by_choice() {
+    for (settings, code) in [("", 0), ("vltava.topic.undelete.ms=3600000\n", 1)] {
+        let mut node = Node::alone(settings);
+        node.create("gone", 1);
+        stdout_of(
+            &format!("topics --bootstrap-server {} --delete --topic gone", node.address()),
+            0,
+        );
+        node.stop();
+
+        let output = takeover(&node, "rollback", code);
+        assert!(output.contains("deleted topic gone for good"), "{output}");
+    }
+}
+
+#[test]
 fn a_joined_broker_does_not_start_under_empty_controllers() {
     let mut cluster = Cluster::with(&[Roles::Controller, Roles::Broker], "");
     let broker = cluster.node_mut(2);

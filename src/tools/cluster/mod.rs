@@ -209,7 +209,17 @@ async fn check_deleted_topics(admin: &Admin, broker: i32) -> Result<(), AdminErr
     let request =
         ManageRequest { action: action::CHECK_UNREGISTER, node: broker, ..Default::default() };
     let blockers = match admin.manager().manage(&request).await {
-        Ok(response) => response.blockers,
+        Ok(response) => {
+            let names: Vec<_> = response.deleted.iter().map(|topic| &*topic.name).collect();
+            if response.blockers.is_empty() && !names.is_empty() {
+                note(&format!(
+                    "WARNING: broker {broker} has the only complete replicas of the deleted \
+                     topic(s) {}. Keep its disks while you may still undelete them.",
+                    names.join(", ")
+                ));
+            }
+            response.blockers
+        }
         // Such a cluster keeps no deleted topics.
         Err(AdminError::Unsupported(_)) => return Ok(()),
         // UnregisterBroker needs the same permission, and scripts know its error.

@@ -19,7 +19,8 @@ class Nodes:
 
 
 #: Each run waits for the deletion of its topic. By default Kafka deletes nothing in its first 30 s.
-PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "500"}
+PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "500",
+                   "vltava.topic.undelete.ms": "0"}
 ONE = Nodes("listeners", PROMPT_DELETION | ScramUser.SETTINGS)
 THREE = Nodes("three", PROMPT_DELETION)
 #: Has no internal topics, which would be compacted and recovered too.

@@ -15,7 +15,7 @@ from .rows import Setup
 
 KAFKA = "kafka"
 COMMON = {"log.segment.delete.delay.ms": "1000", "log.retention.check.interval.ms": "30000",
-          "group.initial.rebalance.delay.ms": "0"}
+          "group.initial.rebalance.delay.ms": "0", "vltava.topic.undelete.ms": "0"}
 
 
 @dataclass

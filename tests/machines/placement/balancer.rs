@@ -8,7 +8,7 @@ use vltava_app::{
 
 use super::{
     fleet::{Disk, Fleet, MIB, bytes},
-    world::{dir, numbers},
+    world::{World, dir, numbers},
 };
 
 #[track_caller]
@@ -520,4 +520,44 @@ fn a_copy_of_a_deleted_topic_counts_only_once_its_broker_has_reported_since() {
         f.live(1000);
         assert_eq!(is_done(&f), !has_crashed);
     }
+}
+
+/// Creates `count` topics of 1,000 partitions, and deletes them in one request. Returns how many
+/// topics are kept then.
+fn create_and_delete(w: &mut World, count: usize) -> usize {
+    let create = |n| {
+        w.create(&format!("t{n}"), &[&[1][..]; 1000]);
+        bytes(w.topic_id(&format!("t{n}")))
+    };
+    let topic_ids = (0..count).map(create).collect();
+    w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+    assert_eq!(w.image().topics().iter().count(), 0);
+    w.image().management().deleted().len()
+}
+
+#[test]
+fn the_topics_that_are_kept_by_default_are_bounded_but_one_request_stays_whole() {
+    let mut w = World::with_default_undelete(&[1]);
+    assert_eq!([9, 1, 1, 12, 1].map(|count| create_and_delete(&mut w, count)), [9, 10, 10, 12, 12]);
+
+    w.set("", "vltava.topic.undelete.ms", "3600000");
+    assert_eq!(create_and_delete(&mut w, 1), 13);
+}
+
+#[test]
+fn by_default_a_broker_without_undelete_fails_no_deletion() {
+    let mut w = World::with_default_undelete(&[1]);
+    w.submit(SubmitCommand::RegisterBroker(pb::RegisterBroker {
+        broker_id: 2,
+        cluster_id: "cluster".into(),
+        incarnation_id: bytes(dir(2, 9)),
+        features: [("metadata.version", 7, 30), ("eligible.leader.replicas.version", 0, 1)]
+            .map(|(name, min, max)| pb::FeatureRange { name: name.into(), min, max })
+            .into(),
+        log_dirs: vec![bytes(dir(2, 1))],
+        previous_broker_epoch: -1,
+        ..Default::default()
+    }));
+
+    assert_eq!(create_and_delete(&mut w, 1), 0);
 }

@@ -154,6 +154,15 @@ impl World {
         world
     }
 
+    /// As [`World::with`], under a controller whose file lacks `vltava.topic.undelete.ms`.
+    pub(crate) fn with_default_undelete(brokers: &[i32]) -> Self {
+        let mut world = Self::new(true);
+        (world.policy.undelete_ms, world.policy.is_undelete_default) = (86_400_000, true);
+        world.activate();
+        brokers.iter().for_each(|broker| world.start(*broker));
+        world
+    }
+
     /// Another controller takes over with what was committed.
     pub(crate) fn activate(&mut self) {
         let mut draft = Draft::new(self.loader.image());

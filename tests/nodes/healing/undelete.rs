@@ -222,3 +222,37 @@ fn a_validated_topic_is_not_called_restored_under_a_name_without_subjects() {
     assert!(text.contains("is incomplete: the topic could not be checked"), "{text}");
     assert!(text.contains(r#"PUT /config/u-value with {"alias": "t-value"}"#), "{text}");
 }
+
+#[test]
+fn by_default_a_name_deletes_only_its_topic_and_that_can_be_undone_for_a_day() {
+    let cluster = Cluster::of(1, "");
+    let node = cluster.node(1);
+    ["pay.v1", "pay-v1", "tmp1"].into_iter().for_each(|topic| cluster.create(topic, 1));
+    write(&cluster, "pay.v1", 1, 0..50);
+
+    tool(node, "topics --alter --topic pay.v1 --partitions 2").unwrap();
+    tool(node, "topics --delete --topic pay.v1,tmp.*").unwrap();
+    assert_fails(tool(node, "topics --delete --topic pay.v1"), "does not exist");
+    tool(node, "topics --delete --topic other,pay.v1 --if-exists").unwrap();
+    assert_eq!(tool(node, "topics --list").unwrap().trim(), "pay-v1");
+    assert_eq!(placement(node, "pay-v1").len(), 1);
+
+    let listed = tool(node, "undelete").unwrap();
+    assert!(listed.contains("in 23 h") || listed.contains("in 1 d"), "{listed}");
+    assert!(tool(node, "undelete pay.v1").unwrap().contains("add up to 50"));
+}
+
+#[test]
+fn by_default_a_deleted_topic_is_reported_but_keeps_no_broker_from_leaving() {
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], "");
+    cluster.node(1).make(&requests::place("t", &[&[2], &[3]]));
+    delete(&cluster);
+
+    eventually("the decommission ends", || {
+        let output = tool(cluster.node(1), "decommission 2").unwrap_or_else(|output| output);
+        output.contains("keep its disks while you may still undelete")
+    });
+    cluster.node_mut(3).stop();
+    let output = tool(cluster.node(1), "cluster unregister --id 3").unwrap();
+    assert!(output.contains("only complete replicas of the deleted topic(s) t."), "{output}");
+}

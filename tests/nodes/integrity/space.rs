@@ -119,6 +119,24 @@ fn a_full_disk_purges_deleted_topics_only_once_that_is_allowed() {
 }
 
 #[test]
+fn by_default_a_full_disk_purges_deleted_topics_but_not_those_kept_by_choice() {
+    let Some((cluster, disks)) = start(&[Roles::Both], "") else { return };
+    let node = cluster.node(1);
+    for (topic, undelete_ms) in [("chosen", Some("3600000")), ("large", None)] {
+        create(node, topic, B, &[1]);
+        write(node, topic, 20, MIB / 2);
+        node.alter((requests::BROKER, ""), &[("vltava.topic.undelete.ms", undelete_ms)]);
+        tool(node, &format!("topics --delete --topic {topic}"), 0, &[]);
+    }
+    assert_eq!(status(node).deleted.len(), 2);
+
+    disks[0].fill_to(92);
+    eventually("space is freed", || disks[0].space().usable > disks[0].space().total / 5);
+    let kept: Vec<_> = status(node).deleted.into_iter().map(|topic| topic.name).collect();
+    assert_eq!(kept, ["chosen"]);
+}
+
+#[test]
 fn files_that_wait_and_the_oldest_quarantine_files_go_before_a_deleted_topic() {
     let settings = format!("{UNDELETE}log.segment.delete.delay.ms=3600000\nlog.retention.ms=-1\n");
     let Some((mut cluster, disks)) = start(&[Roles::Both], &settings) else { return };

@@ -291,7 +291,8 @@ fn a_future_replica_that_cannot_repair_the_current_one_is_kept_and_named() {
 
 #[test]
 fn the_future_replica_of_a_deleted_topic_goes_although_the_current_one_is_corrupt() {
-    let cluster = Cluster::with_brokers(1, "log.segment.delete.delay.ms=100\n");
+    let settings = "log.segment.delete.delay.ms=100\nvltava.topic.undelete.ms=0\n";
+    let cluster = Cluster::with_brokers(1, settings);
     let node = cluster.node(2);
     let (from, to) = move_a_part(node, "t");
     corrupt(node, from);

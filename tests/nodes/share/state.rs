@@ -171,7 +171,8 @@ fn offsets(read: &ReadStatePartitionResult) -> Read {
 #[tokio::test]
 async fn state_is_kept_through_kill_9_snapshots_and_pruning() {
     let extra = "share.coordinator.snapshot.update.records.per.snapshot=3\n\
-                 share.coordinator.state.topic.prune.interval.ms=100\n";
+                 share.coordinator.state.topic.prune.interval.ms=100\n\
+                 vltava.topic.undelete.ms=0\n";
     let mut cluster = Cluster::of(1, extra);
     let mut raw = Raw::connect(&cluster.nodes[0]).await;
     let topic = raw.make(&requests::create("orders", 2, 1)).await;

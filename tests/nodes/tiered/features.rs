@@ -237,6 +237,7 @@ fn the_deletion_hold_keeps_the_bucket_but_lets_local_segments_go() {
     await_offset(node, LOCAL, 360);
     assert_eq!(offset(node, EARLIEST), 0);
     tool(node, "topics --delete --topic t").unwrap();
+    tool(node, "undelete t --purge").unwrap();
     // Five times the delay of a purge.
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(bucket.objects(".log").len(), 4);

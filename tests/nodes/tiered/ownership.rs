@@ -15,6 +15,7 @@ fn a_clone_beside_its_original_changes_nothing_even_once_that_is_down() {
     let clone = clone_of(&snapshot, &bucket.settings());
     await_offset(clone.node(1), LATEST, 400);
     tool(clone.node(1), "topics --delete --topic t").unwrap();
+    tool(clone.node(1), "undelete t --purge").unwrap();
     await_doctor(clone.node(1), "this cluster is a copy");
     assert_fails(tool(clone.node(1), "bucket claim"), "another cluster is using");
     // Its own restart takes as long as the clone would wait.
@@ -68,18 +69,72 @@ fn a_claim_right_after_a_move_to_new_disks_takes_the_bucket() {
     eventually("the first segment is gone", || !before[0].exists());
 }
 
+/// Restarts the node as if its disk had last been on another host.
+fn move_to_another_host(node: &mut Node, bucket: &Bucket) {
+    await_disk(bucket);
+    node.stop();
+    for site in bucket.path().join("vltava/sites").read_dir().unwrap().flatten() {
+        fs::write(site.path(), "production 127.0.0.1 2064\n").unwrap();
+    }
+    node.restart();
+}
+
+#[test]
+fn a_snapshot_on_another_host_uploads_but_deletes_nothing_until_it_claims_the_bucket() {
+    let (mut cluster, bucket) = filled("");
+    move_to_another_host(cluster.node_mut(1), &bucket);
+    let advice = "If it has only moved, run `vltava bucket claim`";
+    cluster.node(1).await_log(advice);
+    let mut before = bucket.objects("");
+    let backups = bucket.path().join("vltava/metadata").read_dir().into_iter().flatten();
+    before.extend(backups.flatten().map(|entry| entry.path()));
+    before.retain(|path| !path.to_string_lossy().contains('#'));
+    let first = bucket.objects(".log").remove(0);
+
+    await_offset(cluster.node(1), LATEST, 400);
+    delete_records(cluster.node(1), SEGMENT);
+    // The mark outlasts a restart on the new host.
+    cluster.node_mut(1).kill_and_restart();
+    let node = cluster.node(1);
+    write(node, 400..500);
+    await_offset(node, LOCAL, 450);
+    assert_reads(&cluster, SEGMENT..500);
+    await_doctor(node, advice);
+    assert_fails(tool(node, "bucket clean --execute"), advice);
+    // Five times the delay of a deletion.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(before.iter().find(|path| !path.exists()), None);
+
+    assert!(tool(node, "bucket claim").unwrap().contains("now owns"));
+    eventually("the first segment is gone", || !first.exists());
+    eventually("nothing is wrong", || tool(node, "doctor").is_ok());
+}
+
+#[test]
+fn a_claim_right_after_a_move_to_another_host_is_not_lost() {
+    let (mut cluster, bucket) = filled("");
+    move_to_another_host(cluster.node_mut(1), &bucket);
+    let (node, first) = (cluster.node(1), bucket.objects(".log").remove(0));
+
+    assert!(tool(node, "bucket claim").unwrap().contains("now owns"));
+    await_offset(node, LATEST, 400);
+    delete_records(node, SEGMENT);
+    eventually("the first segment is gone", || !first.exists());
+}
+
 #[test]
 fn an_original_notices_a_clone_that_ran_meanwhile_and_takes_its_bucket_back() {
     let grace = "vltava.remote.storage.delete.grace.ms=3600000\n";
     let (mut cluster, bucket) = filled("");
     let node = cluster.node_mut(1);
-    // As with a snapshot of the block device, nothing tells the clone from the original.
+    // As with a snapshot on a host with the same name and device, nothing tells the clone from the original.
     fs::remove_dir_all(await_disk(&bucket)).unwrap();
     node.stop();
     let clone = clone_of(&node.data, &(bucket.settings() + grace));
     (0..30).for_each(|_| send(clone.node(1), 0, &Batch::of(10, 1000, now_ms())));
     await_offset(clone.node(1), LOCAL, 630);
     tool(clone.node(1), "topics --delete --topic t").unwrap();
+    tool(clone.node(1), "undelete t --purge").unwrap();
     // Five times the delay of a purge without a grace period.
     std::thread::sleep(std::time::Duration::from_secs(1));
     drop(clone);
@@ -170,6 +225,7 @@ fn a_read_only_cluster_serves_beside_production_and_follows_its_retention() {
     assert_reads(&staging, SEGMENT..600);
     tool(new, "doctor").unwrap();
     tool(new, "topics --delete --topic t").unwrap();
+    tool(new, "undelete t --purge").unwrap();
     assert_fails(tool(new, "bucket clean --execute"), "read.only=true");
     assert_eq!(bucket.objects(""), before);
     assert_reads(&production, SEGMENT..500);
@@ -293,6 +349,7 @@ fn the_grace_period_of_a_deleted_topic_changes_at_runtime() {
     };
     grace("3600000");
     tool(node, "topics --delete --topic t").unwrap();
+    tool(node, "undelete t --purge").unwrap();
     // Five times the delay of a purge without a grace period.
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert!(!before.is_empty() && before.iter().all(|path| path.exists()));

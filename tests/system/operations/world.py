@@ -197,6 +197,10 @@ class World:
     def tool(self, *words: object, seconds: float | None = None) -> Output:
         servers = ",".join(f"{host}:{port}" for host, port in self.client.addresses())
         done = run(*words, "--bootstrap-server", servers, seconds=seconds)
+        # After a power cut a disk can return as another loop device, as a snapshot would.
+        if self.deployment.devices and "If it has only moved, run `vltava bucket claim`" in done.text:
+            self.log(f"vltava bucket claim: {run('bucket', 'claim', '--bootstrap-server', servers).text}")
+            done = run(*words, "--bootstrap-server", servers, seconds=seconds)
         is_data = "--json" in words or words[0] == "consume"
         if done != self._last_output and (not is_data or not done.is_ok):
             self.log(f"vltava {' '.join(map(str, words))}: {done.text}")

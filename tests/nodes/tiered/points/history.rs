@@ -273,6 +273,7 @@ fn deleted_records_leave_the_bucket_with_the_retention_of_the_points() {
     assert!(bucket.has_bytes(&value(5)));
 
     tool(node, "topics --delete --topic t").unwrap();
+    tool(node, "undelete t --purge").unwrap();
     eventually("they are gone", || !bucket.has_bytes(&value(5)));
     assert!(bucket.of_points("points").len() < 12);
 }
@@ -439,6 +440,7 @@ fn an_erasure_after_a_restore_names_a_deleted_tiered_topic() {
     await_offset(old.node(1), LOCAL, SEGMENT);
     point(old.node(1));
     tool(old.node(1), "topics --delete --topic t").unwrap();
+    tool(old.node(1), "undelete t --purge").unwrap();
     point(old.node(1));
     drop(old);
 

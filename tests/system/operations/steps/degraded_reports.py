@@ -130,7 +130,7 @@ def applicable(world: World) -> list[Report]:
            # A topic that was deleted since the recovery rightly fails the verification.
            "surveys": surveys_of(world).exists() and world.tool("recover", "verify", "--dir", surveys_of(world), "--wait", 0).is_ok,
            # An empty mount point rightly passes for a bucket that has never had any data.
-           "bucket": world.has_part(Bucket) and any(not name.startswith(("vltava/owner", "vltava/disks"))
+           "bucket": world.has_part(Bucket) and any(not name.startswith(("vltava/owner", "vltava/disks", "vltava/sites"))
                                                     for name in world.part(Bucket).store.names()),
            "lists": any(map(is_tiered, world.model.partitions())),
            "points": world.has_part(Bucket) and world.part(Bucket).has_points,
