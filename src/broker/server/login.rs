@@ -98,6 +98,8 @@ struct State {
     admitted: Option<Identity>,
     /// When they have to log in again.
     ends: Option<Instant>,
+    /// The id of the delegation token that admitted them.
+    token_id: Option<String>,
     /// For the audit log.
     attempt: Attempt,
     listener: Arc<str>,
@@ -135,6 +137,7 @@ impl Login {
             known: None,
             admitted: None,
             ends: None,
+            token_id: None,
             attempt: Attempt::default(),
             listener: Arc::clone(&conn.listener),
             peer: conn.peer.ip(),
@@ -202,7 +205,8 @@ impl State {
         match self.phase {
             Phase::Done if self.begins_again(request) => {}
             Phase::Done => {
-                let over = self.ends.is_some_and(|end| end <= Instant::now());
+                let over =
+                    self.ends.is_some_and(|end| end <= Instant::now()) || self.is_revoked(node);
                 return Ok(if over { Step::Respond(Outcome::Close) } else { Step::Serve });
             }
             Phase::Rejected => return Ok(Step::Respond(Outcome::Silent)),
@@ -256,6 +260,13 @@ impl State {
             }
         };
         Ok(Step::Respond(outcome))
+    }
+
+    /// Whether the connection's delegation token was expired early, as after a leak.
+    fn is_revoked(&self, node: &dyn Admin) -> bool {
+        self.token_id.as_ref().is_some_and(|id| {
+            node.image().tokens().get(id).is_none_or(|token| token.expires_ms <= node.now_ms())
+        })
     }
 
     /// Whether a client that is in logs in once more. Where logins do not end, SaslHandshake is
@@ -383,6 +394,7 @@ impl State {
         });
         let lasts = self.opts.lasts.get(&mechanism).copied().into_iter().chain(shown).min();
         self.known = Some(identity.principal.clone());
+        self.token_id = self.attempt.user.clone().filter(|_| identity.by_token);
         self.admitted = Some(identity);
         self.phase = Phase::Done;
         self.ends = lasts.map(|lasts| Instant::now() + lasts);
