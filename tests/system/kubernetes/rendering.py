@@ -45,6 +45,7 @@ REJECTED: list[tuple[Json, str, str]] = [
     ({"extraEnv": [{"name": "KAFKA_LISTENERS", "value": "x"}]}, "KAFKA_LISTENERS", "set the key in config"),
     ({"tieredStorage": {"credentialsSecret": "keys"}}, "names no bucket", "set tieredStorage.url"),
     ({"config": {"vltava.remote.storage.secret.access.key": "x"}}, "the chart sets", "values tieredStorage"),
+    ({"config": {"vltava.http.page.oidc.client.secret": "x"}}, "annotations would show", "config.providers"),
     ({"podLabels": {"app.kubernetes.io/name": "x"}}, "selects its pods", "another label"),
 ]
 

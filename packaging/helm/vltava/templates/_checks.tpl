@@ -86,6 +86,8 @@
     {{- fail (printf "config has %s, but tls.enabled=false: set tls.enabled=true, or remove it" $key) -}}
   {{- else if and (regexMatch "(^|\\.)sasl\\." $key) (ne $.Values.auth.type "scram") -}}
     {{- fail (printf "config has %s, but clients use no SASL with auth.type=%s: set auth.type=scram, or remove it" $key $.Values.auth.type) -}}
+  {{- else if and (regexMatch "\\.(password|secret|secret\\.key|token|user\\.info|decryption\\.keys)$" $key) (not (contains "${" (toString $value))) -}}
+    {{- fail (printf "config has the secret %s, which the pods' annotations would show: put it into a Secret, and refer to that through config.providers" $key) -}}
   {{- else if and (eq $key "allow.everyone.if.no.acl.found") (not $.Values.acls.enabled) -}}
     {{- fail (printf "config has %s, but acls.enabled=false gives every user full access: set acls.enabled=true, or remove it" $key) -}}
   {{- else if and (regexMatch "(replication\\.factor|min\\.insync\\.replicas|min\\.isr)$" $key) (gt (int $value) (int $.Values.broker.replicas)) -}}
