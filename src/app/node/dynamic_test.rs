@@ -223,6 +223,11 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
+        "tests/nodes/rights/hosts.rs",
+        "a_new_host_is_admitted_by_the_key_and_its_broker_returns_from_any_address",
+        &["vltava.controller.allowed.hosts"],
+    ),
+    (
         "tests/nodes/mirror/replaced.rs",
         "another_cluster_at_the_address_stops_the_mirror",
         &["vltava.mirror.source.cluster.id"],

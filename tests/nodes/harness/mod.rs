@@ -29,7 +29,7 @@ use std::{
 
 pub(crate) use clients::read;
 pub(crate) use cluster::Cluster;
-pub(crate) use node::{CLUSTER_ID, Node, Roles, binary};
+pub(crate) use node::{CLUSTER_ID, Node, Roles, binary, call_at};
 pub(crate) use raw::Raw;
 
 /// For what takes a moment, and far longer where the machine is slow.

@@ -374,7 +374,7 @@ impl Drop for Node {
     }
 }
 
-pub(super) fn call_at<R: Request>(port: u16, request: &R, version: i16) -> Option<R::Response> {
+pub(crate) fn call_at<R: Request>(port: u16, request: &R, version: i16) -> Option<R::Response> {
     let mut stream = dial(port).ok()?;
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let frame = to_bytes(&encode_request(1, Some("test"), request, version).unwrap()).unwrap();

@@ -7,6 +7,7 @@ mod credentials;
 mod crl_oracle;
 mod fetches;
 mod hold;
+mod hosts;
 mod introspection;
 mod mirror;
 mod oauth;

@@ -6,7 +6,7 @@ use vltava_app::{
     wire::safe_copy::{SyncReplica, SyncRequest},
 };
 
-use super::{DESCRIBE, Person, guarded};
+use super::{DESCRIBE, Person, guarded_with};
 use crate::{
     harness::{eventually, requests::create},
     healing::{assert_fails, tool},
@@ -17,7 +17,10 @@ const CLUSTER: i8 = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_the_user_cannot_see_is_neither_synced_nor_safe() {
-    let node = guarded();
+    // On the inter-broker listener, this host would have ClusterAction.
+    let node = guarded_with(
+        "inter.broker.listener.name=SAFE\nsasl.mechanism.inter.broker.protocol=PLAIN\n",
+    );
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
     let topic_id = root.call(&create("hidden", 1, 1), 7).await.topics[0].topic_id;
     let request = SyncRequest { replicas: vec![SyncReplica { topic_id, ..Default::default() }] };
