@@ -160,8 +160,10 @@ fn of_connections(reports: &Reports) -> Vec<Finding> {
             ),
             false if is_denied => (
                 "send requests",
-                "add the brokers' user to super.users, or grant it ClusterAction (vltava acls \
-                 --add --cluster --operation ClusterAction): nothing is replicated until then",
+                "grant ClusterAction to the user that the brokers authenticate as (vltava acls \
+                 --add --cluster --operation ClusterAction); if they do not authenticate, give the \
+                 inter-broker listener SASL or client certificates, or add their addresses to \
+                 vltava.controller.allowed.hosts: nothing is replicated until then",
             ),
             false => {
                 ("connect", "start that node, or check its advertised listener and the firewall")

@@ -221,6 +221,8 @@ def wrong_settings_stop_the_start(site: Site, _: Double) -> None:
     for key in [OIDC + "issuer", PUBLIC_URL, OIDC + "groups.claim.name"]:
         fails({key: ""}, f"also requires {key}")
     fails({"vltava.http.page.anonymous": "all"}, "without a sign-in")
+    fails({OIDC + "allowed.groups": "", "authorizer.class.name": ""}, "every user of")
+    fails({OIDC + "allowed.groups": "", "allow.everyone.if.no.acl.found": "true"}, "every user of")
     fails({OIDC + "authorization.parameters": "offline"}, "NAME=VALUE")
     fails({OIDC + "authorization.parameters": "prompt=consent,nonce=1"}, "cannot set nonce")
     fails({groups: "$..a"}, "a path such as")

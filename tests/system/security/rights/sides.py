@@ -146,6 +146,9 @@ class Side:
                for limit in ["", "max."]},
             "advertised.listeners": clients,
             "listeners": f"{clients},CONTROLLER://127.0.0.1:{self.node.controller_port}"}
+        if kind is not Kafka:
+            # The controller's askers differ by their address, and their ACLs are what is compared.
+            self.node.changes["vltava.controller.allowed.hosts"] = "127.1.0.0/16"
 
     # Requests. ----------------------------------------------------------------------------------
 
