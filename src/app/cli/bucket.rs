@@ -122,6 +122,10 @@ impl Findings {
 
 /// Sends `request` to every broker for each topic in the bucket, and prints the lines.
 async fn order(scope: &Scope, request: TierRequest, nothing: &str) -> Result<ExitCode, AdminError> {
+    if request.execute {
+        output::begin_change();
+    }
+
     let mut admin = scope.cluster.connect()?;
     let listing = TierRequest { action: action::REPAIR, ..Default::default() };
     let mut all = admin.manager().tier(&listing).await?.topics;

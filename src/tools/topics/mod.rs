@@ -252,8 +252,10 @@ fn carry_out(mut admin: Admin, a: &Arguments, out: &mut String) -> Result<ExitCo
             out.push_str(&if a.json { table::json(names) } else { names.join("\n") + "\n" });
             Ok(())
         } else if action.delete {
+            crate::output::begin_change();
             delete(&mut admin, a).await.map_err(|e| repeats::explain(&admin, e))
         } else if action.alter {
+            crate::output::begin_change();
             alter(&mut admin, a).await.map_err(|e| repeats::explain(&admin, e))
         } else {
             return Box::pin(topics_describe::describe(admin, a, out)).await;
