@@ -393,7 +393,7 @@ fn a_point_is_readable_behind_any_number_of_unreadable_ones() {
     }
 
     assert!(restore(node, &format!("verify --point {number}")).unwrap().contains("10 records"));
-    let list = restore(node, "list").unwrap();
+    let list = restore(node, "list").unwrap_err();
     assert!(list.contains("unreadable") && list.contains("incomplete: 99 of"), "{list}");
     for words in ["plan", "plan --point 2100-01-01T00:00:00Z"] {
         assert_fails(restore(node, words), &format!("Pass --point {number}"));
