@@ -374,8 +374,8 @@ fn core(id: i32, voters: &[Voter]) -> Core {
         token_interval_ms: 3_600_000,
         defaults: TopicDefaults {
             num_partitions: 1,
-            replication_factor: 1,
-            min_insync_replicas: 1,
+            replication_factor: Some(1),
+            min_insync_replicas: Some(1),
             unclean_leader_election: false,
         },
         bootstrap: vec![Record::FeatureLevel { name: "metadata.version".into(), level: 30 }],

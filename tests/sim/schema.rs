@@ -92,7 +92,7 @@ pub fn partition_settings(plan: &Plan) -> Arc<PartitionsSettings> {
         Arc::new(PartitionSettings {
             rules: Rules { timestamp_after_max_ms: i64::MAX, ..Rules::default() },
             log: Arc::new(log),
-            min_insync_replicas: plan.min_isr,
+            min_insync_replicas: Some(plan.min_isr),
             lag_max: std::time::Duration::from_millis(LAG_MS),
             followers_serve: false,
             writers: Writers::Clients,
@@ -142,8 +142,8 @@ pub fn controller_settings(plan: &Plan, seat: usize, epoch: i32) -> Settings {
         token_interval_ms: 3_600_000,
         defaults: TopicDefaults {
             num_partitions: 1,
-            replication_factor: 1,
-            min_insync_replicas: plan.min_isr,
+            replication_factor: Some(1),
+            min_insync_replicas: Some(plan.min_isr),
             unclean_leader_election: false,
         },
         bootstrap: vec![

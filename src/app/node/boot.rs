@@ -16,7 +16,7 @@ use crate::{
     http::strimzi::Agent,
     log::LogDir,
     log::LogError,
-    metadata::{Endpoint, Position, Record, VersionRange, features, loader::image_of},
+    metadata::{Endpoint, Position, Record, VersionRange, defaults, features, loader::image_of},
     metrics::Subject,
     net::{Listener, ListenerConfig, ListenerHandle, NetError},
     node::{
@@ -548,6 +548,7 @@ fn registration(config: &ServerConfig, world: &World, port: u16) -> ControllerSe
         security_protocol: e.protocol.code(),
     };
     let supported = features::supported().map(|(n, r)| (n.to_owned(), r));
+    let supported = supported.chain(defaults::file_features(&config.layers));
     let release = format!("{}{}", features::RELEASE_PREFIX, crate::version::VERSION);
     ControllerSettings {
         node_id: config.node_id,
@@ -604,8 +605,11 @@ fn core_settings(
         token_interval_ms: config.security.token_expiry_check_interval_ms,
         defaults: TopicDefaults {
             num_partitions: c.num_partitions,
-            replication_factor: i16::try_from(c.default_replication_factor).unwrap_or(1),
-            min_insync_replicas: usize::try_from(c.min_insync_replicas).unwrap_or(1),
+            replication_factor: config
+                .layers
+                .given(defaults::FACTOR)
+                .map(|_| i16::try_from(c.default_replication_factor).unwrap_or(i16::MAX)),
+            min_insync_replicas: defaults::given(&config.layers, defaults::MIN_ISR),
             unclean_leader_election: c.unclean_leader_election,
         },
         bootstrap,

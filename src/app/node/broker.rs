@@ -22,7 +22,7 @@ use crate::{
         transaction::settings::TxnSettings,
     },
     log::FlushDriver,
-    metadata::{Delta, Endpoint, Image, ResourceType, Update, features},
+    metadata::{Delta, Endpoint, Image, ResourceType, Update, defaults, features},
     net::{self, Credentials, ListenerHandle},
     node::{
         NodeError,
@@ -142,6 +142,7 @@ pub(crate) async fn start(
     let image = Arc::clone(&subscription.image);
     let mut settings = registration(config, world, dirs, &bound);
     settings.features.extend(registered::features(config, dirs.metadata.0));
+    settings.features.extend(defaults::file_features(&config.layers));
     let has_bucket = replicas.tiered.tier.get().map(|_| crate::tier::keeper_driver::FEATURE);
     settings.features.extend(has_bucket.map(|range| (features::REMOTE_STORAGE.to_owned(), range)));
     replicas.incarnation_gate.begin(settings.incarnation);

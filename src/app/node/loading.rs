@@ -509,7 +509,7 @@ mod tests {
         Arc::new(PartitionSettings {
             rules: Default::default(),
             log: Arc::default(),
-            min_insync_replicas: 1,
+            min_insync_replicas: Some(1),
             lag_max: Default::default(),
             followers_serve: false,
             writers: Writers::Clients,

@@ -18,8 +18,8 @@ use crate::{
         runtime::shards_driver::{CoordinatorRuntime, Host},
     },
     metadata::{
-        Delta, Image, PartitionRegistration, ResourceType, Topic, features::TRANSACTION_VERSION,
-        hold,
+        Delta, Image, PartitionRegistration, ResourceType, Topic, defaults::MinIsrSource,
+        features::TRANSACTION_VERSION, hold,
     },
     node::{
         offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
@@ -131,7 +131,8 @@ impl Publisher {
             tracing::error!(
                 partitions = lost,
                 "The log directory of these partitions is missing, and no other replica is in \
-                 sync: is a disk not mounted?"
+                 sync: is a disk not mounted? If it is lost, and they stay offline, run `vltava \
+                 leader-election --election-type unclean`, which gives up the missing records"
             );
         }
     }
@@ -213,6 +214,9 @@ impl Publisher {
         settings: &mut dyn FnMut(&str) -> Arc<PartitionSettings>,
     ) {
         let mut topics: BTreeSet<Arc<str>> = BTreeSet::new();
+        if MinIsrSource::of(delta.base()) != MinIsrSource::of(image) {
+            topics.extend(image.topics().iter().map(|t| Arc::clone(&t.name)));
+        }
         for resource in delta.changed_configs() {
             match resource.kind {
                 ResourceType::Topic => {

@@ -26,6 +26,7 @@ use crate::{
     security::quota::{Limited, rate_of},
     server::{
         Broker,
+        api::creation,
         api::produce_schemas::{Identity, SchemaValidator, Verdict},
         context::Admin,
     },
@@ -217,24 +218,16 @@ impl Log {
     }
 
     async fn create(&self, broker: &Broker) -> Result<(), String> {
-        let replication_factor = i32::from(broker.settings.group.offsets_replication_factor);
+        let factor_key = "offsets.topic.replication.factor";
         let configs = [
             (PROTECTION, EXCLUSIVE),
             ("cleanup.policy", "compact"),
             ("flush.messages", "1"),
             ("max.message.bytes", "8388608"),
-            ("min.insync.replicas", if replication_factor >= 3 { "2" } else { "1" }),
             ("unclean.leader.election.enable", "false"),
         ];
-        let configs = configs
-            .map(|(name, value)| pb::ConfigEntry { name: name.into(), value: Some(value.into()) });
-        let topic = pb::CreatableTopic {
-            name: self.topic.clone(),
-            num_partitions: 1,
-            replication_factor,
-            assignments: Vec::new(),
-            configs: configs.into(),
-        };
+        let min_isr = creation::internal_min_isr(broker, factor_key, None);
+        let topic = creation::internal_topic(broker, &self.topic, 1, factor_key, min_isr, &configs);
         let command =
             Command::CreateTopics(pb::CreateTopics { topics: vec![topic], ..Default::default() });
         Self::submit(broker, command).await.map_err(|error| match error {

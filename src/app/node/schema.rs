@@ -16,7 +16,7 @@ use crate::{
     },
     controller::{ConfigSchema, EffectiveConfig},
     log::LogConfig,
-    metadata::{ConfigResource, Image, ResourceType, configs::Properties},
+    metadata::{ConfigResource, Image, ResourceType, configs::Properties, defaults::MIN_ISR},
     record::{self, Compression, Rules},
     replica::{
         quota::{Throttled, ThrottledReplicas},
@@ -76,7 +76,10 @@ pub(crate) fn partition_settings(
     Arc::new(PartitionSettings {
         rules,
         log: Arc::new(if image.holds_deletion() { log.held() } else { log }),
-        min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
+        min_insync_replicas: match keys.contains_key(MIN_ISR) || layers.given(MIN_ISR).is_some() {
+            true => usize::try_from(config.min_insync_replicas).ok(),
+            false => image.unset_min_isr(),
+        },
         lag_max: Duration::from_millis(server.replica.lag_time_max_ms.try_into().unwrap_or(0)),
         followers_serve: server.replica.selects_by_rack(),
         writers,

@@ -135,22 +135,20 @@ fn measure(table: &ReplicaTable, image: &Image, before: &Samples) -> (pb::Report
     (report, samples)
 }
 
+/// Those whose replication factor is set. The default fits any number of brokers.
 fn internal_topics(broker: &Broker) -> Vec<pb::InternalTopic> {
-    let topic = |name: &str, prefix: &str, factor: i16| pb::InternalTopic {
-        name: name.to_owned(),
-        replication_factor: factor.into(),
-        key: format!("{prefix}.replication.factor"),
+    let topic = |(name, prefix): (&str, &str)| {
+        let key = format!("{prefix}.replication.factor");
+        let factor = crate::metadata::defaults::given(&broker.settings.layers, &key)?;
+        let replication_factor = factor.try_into().ok()?;
+        Some(pb::InternalTopic { name: name.to_owned(), replication_factor, key })
     };
-    let s = &broker.settings;
-    vec![
-        topic("__consumer_offsets", "offsets.topic", s.group.offsets_replication_factor),
-        topic("__transaction_state", "transaction.state.log", s.transaction.replication_factor),
-        topic(
-            "__share_group_state",
-            "share.coordinator.state.topic",
-            s.share_coordinator.replication_factor,
-        ),
-    ]
+    let all = [
+        ("__consumer_offsets", "offsets.topic"),
+        ("__transaction_state", "transaction.state.log"),
+        ("__share_group_state", "share.coordinator.state.topic"),
+    ];
+    all.into_iter().filter_map(topic).collect()
 }
 
 /// Reports until the task is dropped.

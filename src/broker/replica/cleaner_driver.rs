@@ -456,7 +456,7 @@ mod tests {
             unclean_leader_election: false,
             rules: Rules::default(),
             log: Arc::new(log),
-            min_insync_replicas: 1,
+            min_insync_replicas: Some(1),
             lag_max: Duration::from_secs(30),
             followers_serve: false,
             writers: Writers::Clients,

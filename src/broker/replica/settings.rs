@@ -24,8 +24,8 @@ pub struct PartitionSettings {
     pub rules: Rules,
     /// Segments, retention, flushing.
     pub log: Arc<LogConfig>,
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: usize,
+    /// `min.insync.replicas`; `None` follows the replication factor.
+    pub min_insync_replicas: Option<usize>,
     /// `replica.lag.time.max.ms`: a follower that has not had all for so long leaves the ISR.
     pub lag_max: Duration,
     /// Whether consumers read from followers, too (`replica.selector.class`): followers then hear

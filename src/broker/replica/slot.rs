@@ -353,7 +353,7 @@ impl Slot {
 
     fn status_of(mut partition: MutexGuard<'_, Partition>, now: Now) -> ReplicaStatus {
         let high_watermark = partition.high_watermark;
-        let needed = partition.settings.min_insync_replicas;
+        let needed = partition.wanted_isr();
         ReplicaStatus {
             log_start: partition.log_start(),
             local_start: partition.log.log_start_offset(),

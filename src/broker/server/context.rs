@@ -252,11 +252,14 @@ pub fn layers(settings: &ServerConfig, node: NodeId, image: &Image) -> Layers {
     let of = |resource: &ConfigResource| {
         image.configs().get(resource).map(|p| owned(p)).unwrap_or_default()
     };
-    Layers {
+    let mut layers = Layers {
         dynamic_broker: of(&ConfigResource::broker(node)),
         dynamic_default: of(&ConfigResource::all_brokers()),
         fixed: Arc::clone(&settings.layers.fixed),
-    }
+        derived: BTreeMap::new(),
+    };
+    image.derive_defaults(&mut layers);
+    layers
 }
 
 /// Owned copies of what the image keeps shared.

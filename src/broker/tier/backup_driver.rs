@@ -16,7 +16,9 @@ use crate::{
         tier::{DECRYPTION_KEYS, ENCRYPTION_KEY, decryption_keys, is_never_tiered},
     },
     metadata::{
-        History, Image, PartitionRegistration, Record, ResourceType, configs::Properties,
+        History, Image, PartitionRegistration, Record, ResourceType,
+        configs::Properties,
+        defaults::{MIN_ISR, MinIsrSource},
         record::encode_batch,
     },
     net::bucket::StoreError,
@@ -79,12 +81,15 @@ pub fn inherited_retention(layers: &Layers) -> Vec<Config> {
 /// in another cluster.
 #[must_use]
 pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets: bool) -> Backup {
+    let is_min_isr_automatic = MinIsrSource::of(image).and_then(MinIsrSource::value).is_some();
     let is_kept = |record: &Record| match record {
         Record::Acl { .. } | Record::ClientQuota { .. } => true,
         Record::ScramCredential { .. } => with_secrets,
         Record::Config { resource, key, .. } => match resource.kind {
             _ if History::is_stored_in(resource) || is_mirror_key(key) => false,
             ResourceType::Topic => false,
+            // The files of the restored cluster decide then.
+            ResourceType::Broker if key == MIN_ISR && is_min_isr_automatic => false,
             ResourceType::Broker => {
                 resource.name.is_empty()
                     && keys::server_key(key).is_some_and(|key| !key.is_sensitive())

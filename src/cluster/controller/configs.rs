@@ -12,14 +12,16 @@ use crate::{
     base::{ErrorCode, NodeId},
     config::{client_metrics, dynamic::check_length, mirror::is_mirror_key},
     metadata::{
-        ConfigResource, Record, ResourceType, configs::Properties,
-        features::METADATA_VERSION_CORDONED, hold,
+        ConfigResource, Record, ResourceType,
+        configs::Properties,
+        defaults::{GROWS, MIN_ISR, MinIsrSource},
+        features::METADATA_VERSION_CORDONED,
+        hold,
     },
     pb::controller as pb,
 };
 
 const CORDONED: &str = "cordoned.log.dirs";
-const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The keys that change, by name; `None` takes a key away.
@@ -71,7 +73,8 @@ impl CommandContext<'_> {
             check_nulls(r.configs.iter().map(|e| (e.name.as_str(), e.value.as_ref())))?;
             let old = ctx.image().configs().keys_of(resource);
             // Who does not know of it does not mean to take it away.
-            let gone = old.keys().filter(|key| !is_mirror_key(key)).map(|key| (key.clone(), None));
+            let known = old.keys().filter(|key| !is_mirror_key(key) && *key != GROWS);
+            let gone = known.map(|key| (key.clone(), None));
             let given = r.configs.iter().map(|e| (e.name.clone(), e.value.clone()));
             Ok(gone.chain(given).collect())
         })
@@ -156,13 +159,14 @@ impl CommandContext<'_> {
     fn alter_resource(
         &mut self,
         resource: &ConfigResource,
-        changes: Changes,
+        mut changes: Changes,
         validate_only: bool,
     ) -> Result<(), ApiError> {
+        let min_isr_source = self.new_min_isr_source(resource, &mut changes);
         let old = self.image().configs().keys_of(resource);
         let mut new = Properties::clone(&old);
         for (key, value) in &changes {
-            self.check_min_isr(resource, key, value.as_deref())?;
+            self.check_min_isr(resource, key)?;
             if key == hold::KEY && value.is_some() && *resource != ConfigResource::all_brokers() {
                 let text = format!("{key} applies to the whole cluster: use --entity-default.");
                 return Err(invalid_config(text));
@@ -208,6 +212,7 @@ impl CommandContext<'_> {
         let unclean = changed.contains_key(UNCLEAN_ELECTION);
         let record = |(key, value)| Record::Config { resource: resource.clone(), key, value };
         let mut records: Vec<Record> = changed.into_iter().map(record).collect();
+        records.extend(min_isr_source.map(MinIsrSource::record));
         if clears_elr {
             records.push(self.clear_elr(resource));
         }
@@ -225,23 +230,33 @@ impl CommandContext<'_> {
         keys.values().try_for_each(|value| check_length(value)).map_err(invalid_config)
     }
 
-    /// Eligible replicas rest on one minimum that all brokers agree on.
-    fn check_min_isr(
+    /// Who decides the cluster-wide minimum after `changes`, if they touch it. Its deletion returns
+    /// it to the files, whose value takes its place in `changes`: eligible replicas need one.
+    fn new_min_isr_source(
         &self,
         resource: &ConfigResource,
-        key: &str,
-        value: Option<&str>,
-    ) -> Result<(), ApiError> {
-        let broker = resource.kind == ResourceType::Broker;
-        if key != MIN_ISR || !broker || !self.image().elr_enabled() {
-            return Ok(());
+        changes: &mut Changes,
+    ) -> Option<MinIsrSource> {
+        let is_cluster = *resource == ConfigResource::all_brokers();
+        let value = changes.get_mut(MIN_ISR).filter(|_| is_cluster)?;
+        if value.is_some() {
+            return Some(MinIsrSource::Request);
         }
-        if !resource.name.is_empty() {
+
+        let source = self.automatic_min_isr();
+        if MinIsrSource::of(self.image()) == Some(source) {
+            changes.remove(MIN_ISR);
+            return None;
+        }
+        *value = source.value().filter(|_| self.image().elr_enabled()).map(|n| n.to_string());
+        Some(source)
+    }
+
+    /// Eligible replicas rest on one minimum that all brokers agree on.
+    fn check_min_isr(&self, resource: &ConfigResource, key: &str) -> Result<(), ApiError> {
+        let one_broker = resource.kind == ResourceType::Broker && !resource.name.is_empty();
+        if key == MIN_ISR && one_broker && self.image().elr_enabled() {
             let text = format!("Broker-level {MIN_ISR} cannot be altered while ELR is enabled.");
-            return Err(invalid_config(text));
-        }
-        if value.is_none() {
-            let text = format!("Cluster-level {MIN_ISR} cannot be removed while ELR is enabled.");
             return Err(invalid_config(text));
         }
         Ok(())

@@ -81,13 +81,6 @@ impl CommandContext<'_> {
             .or_else(|| configs.value(&ConfigResource::all_brokers(), key))
     }
 
-    /// `min.insync.replicas` of a topic, at most its replication factor.
-    pub(super) fn min_isr(&self, topic: &str, replication_factor: usize) -> usize {
-        let text = self.topic_setting(topic, "min.insync.replicas");
-        let set = text.and_then(|v| v.trim().parse().ok());
-        set.unwrap_or(self.settings.defaults.min_insync_replicas).min(replication_factor)
-    }
-
     /// Whether a topic prefers a leader that may lack records to none.
     pub(super) fn unclean_election(&self, topic: &str) -> bool {
         let text = self.topic_setting(topic, "unclean.leader.election.enable");

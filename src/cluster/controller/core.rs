@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, mutant},
-    metadata::{ConfigResource, Delta, History, Image, Record},
+    metadata::{Delta, History, Image, Record},
 };
 
 /// Static defaults of topics, from this node's configuration.
@@ -27,10 +27,10 @@ use crate::{
 pub struct TopicDefaults {
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `default.replication.factor`.
-    pub replication_factor: i16,
-    /// `min.insync.replicas`.
-    pub min_insync_replicas: usize,
+    /// `default.replication.factor`, if it is set.
+    pub replication_factor: Option<i16>,
+    /// `min.insync.replicas`, if it is set.
+    pub min_insync_replicas: Option<usize>,
     /// `unclean.leader.election.enable`.
     pub unclean_leader_election: bool,
 }
@@ -171,12 +171,13 @@ impl Core {
             next_tokens: if image.tokens().is_empty() { Mono::NEVER } else { now.mono },
         });
         if image.features().metadata_version().is_none() {
-            self.write_bootstrap(draft);
+            self.settings.bootstrap.iter().for_each(|record| draft.push(record.clone()));
         }
         if let Some(id) = self.policy.history_id.filter(|_| History::of(draft.image()).is_none()) {
             draft.push(History { generation: 0, id }.record());
         }
         if let Some(mut ctx) = self.begin_command(draft, now) {
+            ctx.follow_min_isr();
             ctx.stragglers();
         }
     }
@@ -187,21 +188,6 @@ impl Core {
         if let Some(active) = &mut self.active {
             active.sessions.record_earlier_contact(broker, last_contact, now.mono);
             active.witnesses.record_earlier_contact(broker, last_contact);
-        }
-    }
-
-    /// With eligible leader replicas, `min.insync.replicas` must be known to the whole cluster.
-    fn write_bootstrap(&self, draft: &mut Draft) {
-        for record in &self.settings.bootstrap {
-            draft.push(record.clone());
-        }
-        if draft.image().elr_enabled() {
-            let min = self.settings.defaults.min_insync_replicas;
-            draft.push(Record::Config {
-                resource: ConfigResource::all_brokers(),
-                key: "min.insync.replicas".into(),
-                value: Some(min.to_string()),
-            });
         }
     }
 

@@ -7,7 +7,7 @@ use crate::metadata::features::{
     self, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_MAX, METADATA_VERSION_MIN,
     METADATA_VERSIONS, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT, RECORDS_VERSION_POINTS,
 };
-use crate::metadata::{ConfigResource, Record, ResourceType, VersionRange};
+use crate::metadata::{ConfigResource, Record, ResourceType, VersionRange, defaults::MIN_ISR};
 use crate::pb::controller as pb;
 
 use super::{
@@ -278,11 +278,11 @@ impl CommandContext<'_> {
 
     /// Eligible replicas need one `min.insync.replicas` that all brokers agree on.
     fn make_elr_safe(&self, records: &mut Vec<Record>) {
-        let key = "min.insync.replicas".to_owned();
+        let key = MIN_ISR.to_owned();
         let configs = self.image().configs();
         let all = ConfigResource::all_brokers();
         if configs.value(&all, &key).is_none() {
-            let min = self.settings.defaults.min_insync_replicas.to_string();
+            let min = self.automatic_min_isr().value().unwrap_or(1).to_string();
             records.push(Record::Config { resource: all, key: key.clone(), value: Some(min) });
         }
         for (resource, keys) in configs.iter() {

@@ -23,6 +23,7 @@ pub mod command;
 mod configs;
 mod context;
 mod core;
+mod defaults;
 mod draft;
 mod drivers;
 mod features;

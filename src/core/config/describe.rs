@@ -176,7 +176,7 @@ pub(super) fn layered(name: &str, layers: &Layers) -> Vec<Synonym> {
             .cloned()
     });
     add(ConfigSource::Default, &|n| {
-        let value = Value::default_of(keys::server_key(n)?)?;
+        let value = layers.default_of(keys::server_key(n)?)?;
         Some(value.text())
     });
     let first = out.iter().position(|s| s.name == name).unwrap_or(out.len());

@@ -57,6 +57,8 @@ pub struct Layers {
     pub dynamic_default: BTreeMap<String, String>,
     /// File, environment and arguments.
     pub fixed: Arc<Settings>,
+    /// Defaults that depend on the cluster. They replace those of the table.
+    pub derived: BTreeMap<&'static str, usize>,
 }
 
 impl Layers {
@@ -94,8 +96,13 @@ impl Layers {
         let wider = || of_listener.as_deref().and_then(|name| self.given(name));
         match self.given(name).or_else(wider).or_else(|| self.given(key.name)) {
             Some((text, _)) => Value::parse(key, text).ok(),
-            None => Value::default_of(key),
+            None => self.default_of(key),
         }
+    }
+
+    pub(super) fn default_of(&self, key: &Key) -> Option<Value> {
+        let derived = self.derived.get(key.name).and_then(|value| i64::try_from(*value).ok());
+        derived.map(Value::Number).or_else(|| Value::default_of(key))
     }
 
     /// The value of the strongest of `names` that is given, else the first default among them; with
@@ -107,7 +114,7 @@ impl Layers {
             Some((*name, Value::parse(table_row(name), text).ok()?))
         });
         let (name, value) = given.or_else(|| {
-            names.iter().find_map(|name| Some((*name, Value::default_of(table_row(name))?)))
+            names.iter().find_map(|name| Some((*name, self.default_of(table_row(name))?)))
         })?;
         let unit = match name.rsplit('.').next() {
             Some("hours") => 3_600_000,

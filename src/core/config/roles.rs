@@ -536,13 +536,12 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<Warning> {
         for key in keys.into_iter().filter(|key| fixed.contains(key)) {
             out.push(format!("{key}: should be set in the controllers' configuration"));
         }
-        for key in ["num.partitions", "default.replication.factor"] {
-            if fixed.contains(key) {
-                out.push(format!(
-                    "{key}: on a broker it applies only to auto-created topics; CreateTopics \
-                     uses the controllers' value"
-                ));
-            }
+        if fixed.contains("num.partitions") {
+            out.push(
+                "num.partitions: on a broker it applies only to auto-created topics; CreateTopics \
+                 uses the controllers' value"
+                    .to_owned(),
+            );
         }
     }
     out.extend(http::warning(config).map(str::to_owned));

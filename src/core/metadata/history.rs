@@ -25,20 +25,24 @@ impl History {
     /// The history of `image`; `None` until a controller of this version has been active.
     #[must_use]
     pub fn of(image: &Image) -> Option<Self> {
-        image.configs().value(&ConfigResource::topic(TOPIC), KEY)?.parse().ok()
+        image.configs().value(&Self::resource(), KEY)?.parse().ok()
     }
 
     /// The record that stores it.
     #[must_use]
     pub fn record(self) -> Record {
-        let resource = ConfigResource::topic(TOPIC);
+        let resource = Self::resource();
         Record::Config { resource, key: KEY.to_owned(), value: Some(self.to_string()) }
+    }
+
+    pub(super) fn resource() -> ConfigResource {
+        ConfigResource::topic(TOPIC)
     }
 
     /// Whether `resource` holds the history, and no user's configs.
     #[must_use]
     pub fn is_stored_in(resource: &ConfigResource) -> bool {
-        *resource == ConfigResource::topic(TOPIC)
+        *resource == Self::resource()
     }
 }
 

@@ -11,6 +11,7 @@ pub mod backup;
 pub mod brokers;
 pub mod configs;
 pub mod credentials;
+pub mod defaults;
 pub mod delta;
 pub mod features;
 mod history;

@@ -37,11 +37,9 @@ pub fn complete_originals(p: &PartitionRegistration) -> Option<usize> {
     (is_reverting(p) && loses_copy).then_some(originals)
 }
 
-/// The replication factor that limits `min.insync.replicas`. The replicas of a cancelled
-/// reassignment are left out, as they may never join the ISR. Leader and controller must agree on
-/// it: a leader with a lower minimum would commit records that eligible leader replicas lack.
+/// The replication factor that decides and limits `min.insync.replicas`. New replicas count only
+/// once their reassignment is complete: writes must not wait for a copy, which may be cancelled.
 #[must_use]
 pub fn replication_factor(p: &PartitionRegistration) -> usize {
-    let cancelled = if is_reverting(p) { p.adding().len() } else { 0 };
-    p.replicas.len().saturating_sub(cancelled).max(1)
+    p.replicas.len().saturating_sub(p.adding().len()).max(1)
 }

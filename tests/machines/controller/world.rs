@@ -34,8 +34,8 @@ pub(crate) fn settings(node: i32, bootstrap: Vec<Record>) -> Settings {
         token_interval_ms: 3_600_000,
         defaults: TopicDefaults {
             num_partitions: 1,
-            replication_factor: 1,
-            min_insync_replicas: 1,
+            replication_factor: Some(1),
+            min_insync_replicas: Some(1),
             unclean_leader_election: false,
         },
         bootstrap,

@@ -15,7 +15,7 @@ use super::world::{Node, registration};
 fn a_move_resumes_when_the_awaited_replica_joins_and_the_response_precedes_the_metadata() {
     let clock = Arc::new(SimClock::new(1_000));
     let [mut leader, awaited] = [1, 2].map(|id| Node::new(id, &clock, false));
-    Arc::get_mut(&mut leader.settings).unwrap().min_insync_replicas = 2;
+    Arc::get_mut(&mut leader.settings).unwrap().min_insync_replicas = Some(2);
     let (led, followed) = (leader.make(0), awaited.make(0));
 
     let mut p = registration(1, 1);

@@ -49,7 +49,7 @@ pub(crate) fn settings(durable: bool) -> Arc<PartitionSettings> {
     Arc::new(PartitionSettings {
         rules: Rules::default(),
         log: Arc::new(log),
-        min_insync_replicas: 1,
+        min_insync_replicas: Some(1),
         lag_max: Duration::from_secs(30),
         followers_serve: true,
         writers: Writers::Clients,

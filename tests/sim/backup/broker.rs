@@ -82,7 +82,7 @@ fn settings_of(topic: &str) -> Arc<PartitionSettings> {
     Arc::new(PartitionSettings {
         rules: Rules { timestamp_after_max_ms: i64::MAX, ..Rules::default() },
         log: Arc::new(log),
-        min_insync_replicas: 1,
+        min_insync_replicas: Some(1),
         lag_max: Duration::from_secs(3600),
         followers_serve: false,
         writers: Writers::Clients,

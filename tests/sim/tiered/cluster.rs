@@ -93,8 +93,8 @@ impl Controller {
     pub fn of(bootstrap: Vec<Record>, history: &[Vec<Record>], now: Now) -> Self {
         let defaults = TopicDefaults {
             num_partitions: 1,
-            replication_factor: 3,
-            min_insync_replicas: 1,
+            replication_factor: Some(3),
+            min_insync_replicas: Some(1),
             unclean_leader_election: false,
         };
         let core = Core::new(Settings {

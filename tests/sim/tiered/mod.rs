@@ -90,7 +90,7 @@ impl World {
         let settings = Arc::new(PartitionSettings {
             rules: Rules { timestamp_after_max_ms: i64::MAX, ..Rules::default() },
             log: Arc::new(log),
-            min_insync_replicas: 1,
+            min_insync_replicas: Some(1),
             lag_max: Duration::from_secs(30),
             followers_serve: false,
             writers: Writers::Clients,

@@ -166,10 +166,13 @@ impl ReplicaTable {
             let Some(slot) = self.by_id(topic_id, partition) else { continue };
             let dir = self.dirs()[slot.dir()].id;
             // The end of a stall checks again.
-            let Ok(state) = slot.try_lock() else { continue };
+            let Ok(mut state) = slot.try_lock() else { continue };
             let moves_there = state.future().is_some_and(|f| self.dirs()[f.dir].id == assigned_dir);
             if dir != assigned_dir && !moves_there {
                 let whole = state.log.is_on_disk();
+                if !whole && p.leader.is_none() && !assigned_dir.is_reserved() {
+                    state.report_emptied();
+                }
                 drop(state);
                 elsewhere.push((assigned_dir, slot, Misplaced { topic_id, partition, dir, whole }));
             }

@@ -106,7 +106,7 @@ impl ReplicaTable {
         let adding = &self.moves.adding;
         let in_sync = adding.claims().get(&key).map(|claim| claim.in_sync);
         // Below the minimum, producers may be waiting for this replica.
-        if in_sync.is_none_or(|count| count < partition.settings().min_insync_replicas) {
+        if in_sync.is_none_or(|count| count < partition.wanted_isr()) {
             adding.resume(key);
             return false;
         }

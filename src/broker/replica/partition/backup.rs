@@ -183,7 +183,7 @@ impl Partition {
             backup.cleanable_below = backup.cleanable_below.min(self.high_watermark);
         }
         let log_end = self.log.log_end_offset();
-        let needed = self.settings.min_insync_replicas;
+        let needed = self.wanted_isr();
         let is_degraded = self.leader().is_some_and(|led| led.isr().len() < led.min_isr(needed));
         let acked_end = match self.leader() {
             // What is still being replicated is acknowledged before the stop.

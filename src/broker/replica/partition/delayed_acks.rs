@@ -36,11 +36,18 @@ impl Partition {
         }
     }
 
+    /// `min.insync.replicas`, which may exceed the replication factor. Only a leader knows the
+    /// factor, and so the default.
+    pub(in crate::replica) fn wanted_isr(&self) -> usize {
+        let configured = self.settings.min_insync_replicas;
+        self.leader().map_or(configured.unwrap_or(1), |leader| leader.wanted_isr(configured))
+    }
+
     /// The ISR size below which any replica may be elected.
     pub(in crate::replica) fn rivalry(&self) -> usize {
         match self.settings.unclean_leader_election {
             true => usize::MAX,
-            false => self.settings.min_insync_replicas,
+            false => self.wanted_isr(),
         }
     }
 

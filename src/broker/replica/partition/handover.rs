@@ -39,7 +39,7 @@ impl Partition {
         if self.handover.is_some() || is_moving {
             let handover = self.handover.get_or_insert_default();
             handover.assign(registration);
-            if handover.lacks_copies(self.settings.min_insync_replicas) {
+            if handover.lacks_copies(self.wanted_isr()) {
                 tracing::warn!(
                     partition = %self.log.topic_partition(),
                     "The reassignment waits: fewer than min.insync.replicas of its target replicas \
@@ -85,7 +85,7 @@ impl Partition {
             log_end,
             acked_end: leader.acked_end.min(log_end.offset),
             isr: leader.isr(),
-            min_isr: self.settings.min_insync_replicas,
+            min_isr: leader.wanted_isr(self.settings.min_insync_replicas),
             ends: &ends,
         };
         let next = handover.step(&view, now.mono, out);
@@ -117,7 +117,7 @@ impl Partition {
         registration: &PartitionRegistration,
     ) {
         let in_sync = registration.isr.len();
-        let is_below_min = in_sync < leader.min_isr(self.settings.min_insync_replicas);
+        let is_below_min = in_sync < leader.min_isr(self.wanted_isr());
         if is_below_min && in_sync + registration.elr().len() > 2 {
             self.protected_end = self.log.log_end_offset();
         }

@@ -251,7 +251,7 @@ impl Partition {
 
     fn check_append(&self, acks_all: bool) -> Result<(), ErrorCode> {
         let leader = self.serving_leader()?;
-        let needed = leader.min_isr(self.settings.min_insync_replicas);
+        let needed = leader.min_isr(leader.wanted_isr(self.settings.min_insync_replicas));
         if acks_all && leader.isr().len() < needed {
             return Err(ErrorCode::NotEnoughReplicas);
         }
@@ -348,7 +348,7 @@ impl Partition {
             end,
             own: if durable { self.log.flushed_offset() } else { end },
             high_watermark: self.high_watermark,
-            min_isr: self.settings.min_insync_replicas,
+            min_isr: leader.wanted_isr(self.settings.min_insync_replicas),
             lag_max: self.settings.lag_max,
             brokers: &self.brokers,
             now,

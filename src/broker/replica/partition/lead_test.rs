@@ -27,7 +27,7 @@ fn replica(min_insync_replicas: usize) -> Partition {
     let settings = PartitionSettings {
         rules: Rules::default(),
         log: Arc::clone(&config),
-        min_insync_replicas,
+        min_insync_replicas: Some(min_insync_replicas),
         lag_max: Duration::from_secs(30),
         followers_serve: false,
         writers: Writers::Clients,

@@ -220,12 +220,12 @@ fn a_replica_that_may_have_been_removed_and_assigned_back_fetches_before_it_join
 }
 
 #[test]
-fn the_replicas_of_a_cancelled_reassignment_do_not_raise_min_insync_replicas() {
+fn the_new_replicas_of_a_reassignment_do_not_raise_min_insync_replicas() {
     let mut p = registered(&[1], 5);
     let adding = ids(&[2, 3]);
     p.set_exceptional(Exceptional { adding, removing: ids(&[1]), ..Exceptional::default() });
     let mut leader = Leader::new(ME, &p, 50, at(0));
-    assert_eq!(leader.min_isr(2), 2);
+    assert_eq!((leader.min_isr(2), leader.wanted_isr(None)), (1, 1));
 
     let adding = ids(&[2, 3]);
     p.set_exceptional(Exceptional { adding, removing: ids(&[2, 3]), ..Exceptional::default() });

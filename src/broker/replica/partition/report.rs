@@ -41,6 +41,12 @@ impl Partition {
         }
     }
 
+    /// This replica of a partition without a leader is empty, and its old directory is gone. The
+    /// report shows the controller that an unclean election could take it.
+    pub(in crate::replica) fn report_emptied(&mut self) {
+        self.set_report_reason(Some(ReportReason::Recovery));
+    }
+
     fn log_position(&mut self, topic_id: Uuid, now: Now) -> Result<pb::LogPosition, LogError> {
         // Loads the log, which may find it corrupt.
         self.log.latest_epoch(now)?;

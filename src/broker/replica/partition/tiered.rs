@@ -482,7 +482,7 @@ mod tests {
         let settings = PartitionSettings {
             rules: Rules::default(),
             log: Arc::clone(&config),
-            min_insync_replicas: 1,
+            min_insync_replicas: Some(1),
             lag_max: Duration::from_secs(30),
             followers_serve: false,
             writers: Writers::Clients,

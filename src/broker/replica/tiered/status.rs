@@ -196,7 +196,7 @@ impl ReplicaTable {
     /// `min.insync.replicas` of a partition that has a replica here.
     pub(crate) fn min_insync_replicas(&self, key: Key) -> Option<usize> {
         let slot = self.by_id(key.0, key.1)?;
-        slot.try_lock().ok().map(|partition| partition.settings.min_insync_replicas)
+        slot.try_lock().ok().map(|partition| partition.wanted_isr())
     }
 
     /// By topic. Takes the lock of each tiered partition in turn.

@@ -11,7 +11,7 @@ use crate::{
         describe::{self, ConfigEntry},
         group,
     },
-    metadata::{ConfigResource, Image, ResourceType},
+    metadata::{ConfigResource, Image, ResourceType, defaults},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     server::{
         api::{
@@ -102,16 +102,18 @@ fn describe_one(
     image: &Image,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigEntry>, Failure> {
-    let layers = node.layers(image);
+    let mut layers = node.layers(image);
     let name = resource.resource_name.as_str();
     match resource.resource_type {
         TOPIC => {
             if !super::metadata::valid_topic_name(name) {
                 return Err(Failure { code: ErrorCode::InvalidTopicException, message: None });
             }
-            if image.topics().id_of(name).is_none() {
+            let Some(topic) = image.topics().by_name(name) else {
                 return Err(Failure { code: ErrorCode::UnknownTopicOrPartition, message: None });
-            }
+            };
+            let min_isr = defaults::min_isr(image.unset_min_isr(), topic.replication_factor());
+            layers.derived.insert(defaults::MIN_ISR, min_isr);
             let overrides = owned(&image.configs().topic(name));
             Ok(describe::describe_topic(&overrides, &layers))
         }

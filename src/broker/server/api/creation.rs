@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::share_state;
 use crate::{
     base::{Backoff, ErrorCode},
+    metadata::defaults,
     pb::controller::{self as pb, submit_request::Command},
     server::{Broker, audit, context::Caller, forward::code},
 };
@@ -171,11 +172,11 @@ fn fix(broker: &Broker, name: &str, brokers: usize) -> String {
         _ => "default.replication.factor",
     };
     let factor = match topic(broker, name).replication_factor {
-        -1 => broker.settings.cluster.default_replication_factor,
-        own => own,
+        -1 => "higher in another node's file".to_owned(),
+        own => own.to_string(),
     };
     format!(
-        " {key} is {factor}, but only {brokers} broker(s) can host replicas: set it to {brokers}, \
+        " {key} is {factor}, but only {brokers} broker(s) can host replicas: remove the key, \
          or start more brokers. Creation is retried; this is logged only once"
     )
 }
@@ -202,42 +203,65 @@ pub(crate) fn with_defaults(broker: &Broker, name: &str) -> pb::CreatableTopic {
     }
 }
 
+/// A topic of the nodes' own, with the replication factor that `factor_key` sets.
+pub fn internal_topic(
+    broker: &Broker,
+    name: &str,
+    num_partitions: i32,
+    factor_key: &str,
+    min_isr: Option<usize>,
+    configs: &[(&str, &str)],
+) -> pb::CreatableTopic {
+    let given = defaults::given(&broker.settings.layers, factor_key);
+    let factor = given.unwrap_or_else(|| broker.image().default_factor());
+    let min_isr = min_isr.map(|n| n.to_string());
+
+    let configs = configs.iter().copied().chain(min_isr.as_deref().map(|n| (defaults::MIN_ISR, n)));
+    let entry = |(name, value): (&str, &str)| pb::ConfigEntry {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+    };
+    pb::CreatableTopic {
+        name: name.to_owned(),
+        num_partitions,
+        replication_factor: factor.try_into().unwrap_or(i32::MAX),
+        is_default_factor: given.is_none(),
+        assignments: Vec::new(),
+        configs: configs.map(entry).collect(),
+    }
+}
+
+/// The minimum ISR that an internal topic stores: what `key` sets, or 2 from three replicas on. With
+/// fewer it stores none, so that it gets the default of 2 as it grows.
+pub fn internal_min_isr(broker: &Broker, factor_key: &str, key: Option<&str>) -> Option<usize> {
+    let given = |key| defaults::given(&broker.settings.layers, key);
+    let factor = given(factor_key).unwrap_or_else(|| broker.image().default_factor());
+    key.and_then(given).or(Some(defaults::min_isr(None, factor)).filter(|min| *min > 1))
+}
+
 /// `__consumer_offsets` (`GroupCoordinatorService.groupMetadataTopicConfigs`).
 fn offsets_topic(broker: &Broker) -> pb::CreatableTopic {
-    let entry =
-        |name: &str, value: String| pb::ConfigEntry { name: name.to_owned(), value: Some(value) };
-    let s = &broker.settings.group;
-    pb::CreatableTopic {
-        name: "__consumer_offsets".to_owned(),
-        num_partitions: s.offsets_partitions,
-        replication_factor: i32::from(s.offsets_replication_factor),
-        assignments: Vec::new(),
-        configs: vec![
-            entry("cleanup.policy", "compact".to_owned()),
-            entry("segment.bytes", s.offsets_segment_bytes.to_string()),
-            entry("compression.type", "producer".to_owned()),
-        ],
-    }
+    let (s, factor_key) = (&broker.settings.group, "offsets.topic.replication.factor");
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("segment.bytes", &s.offsets_segment_bytes.to_string()),
+        ("compression.type", "producer"),
+    ];
+    internal_topic(broker, "__consumer_offsets", s.offsets_partitions, factor_key, None, &configs)
 }
 
 /// `__transaction_state` (`TransactionStateManager.transactionTopicConfigs`).
 fn transactions_topic(broker: &Broker) -> pb::CreatableTopic {
-    let entry =
-        |name: &str, value: String| pb::ConfigEntry { name: name.to_owned(), value: Some(value) };
-    let s = &broker.settings.transaction;
-    pb::CreatableTopic {
-        name: "__transaction_state".to_owned(),
-        num_partitions: s.partitions,
-        replication_factor: i32::from(s.replication_factor),
-        assignments: Vec::new(),
-        configs: vec![
-            entry("unclean.leader.election.enable", "false".to_owned()),
-            entry("compression.type", "uncompressed".to_owned()),
-            entry("cleanup.policy", "compact".to_owned()),
-            entry("min.insync.replicas", s.min_insync_replicas.to_string()),
-            entry("segment.bytes", s.segment_bytes.to_string()),
-        ],
-    }
+    let (s, factor_key) =
+        (&broker.settings.transaction, "transaction.state.log.replication.factor");
+    let min_isr = internal_min_isr(broker, factor_key, Some("transaction.state.log.min.isr"));
+    let configs = [
+        ("unclean.leader.election.enable", "false"),
+        ("compression.type", "uncompressed"),
+        ("cleanup.policy", "compact"),
+        ("segment.bytes", &s.segment_bytes.to_string()),
+    ];
+    internal_topic(broker, "__transaction_state", s.partitions, factor_key, min_isr, &configs)
 }
 
 #[cfg(test)]

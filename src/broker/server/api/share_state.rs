@@ -28,22 +28,17 @@ pub(super) const TOPIC: &str = "__share_group_state";
 
 /// How that topic is made (`ShareCoordinatorService.shareGroupStateTopicConfigs`).
 pub(super) fn topic(broker: &Broker) -> pb::CreatableTopic {
-    let entry =
-        |name: &str, value: String| pb::ConfigEntry { name: name.to_owned(), value: Some(value) };
     let s = &broker.settings.share_coordinator;
-    pb::CreatableTopic {
-        name: TOPIC.to_owned(),
-        num_partitions: s.partitions,
-        replication_factor: i32::from(s.replication_factor),
-        assignments: Vec::new(),
-        configs: vec![
-            entry("cleanup.policy", "delete".to_owned()),
-            entry("compression.type", "producer".to_owned()),
-            entry("segment.bytes", s.segment_bytes.to_string()),
-            entry("min.insync.replicas", s.min_insync_replicas.to_string()),
-            entry("retention.ms", "-1".to_owned()),
-        ],
-    }
+    let factor_key = "share.coordinator.state.topic.replication.factor";
+    let min_isr_key = Some("share.coordinator.state.topic.min.isr");
+    let min_isr = super::creation::internal_min_isr(broker, factor_key, min_isr_key);
+    let configs = [
+        ("cleanup.policy", "delete"),
+        ("compression.type", "producer"),
+        ("segment.bytes", &s.segment_bytes.to_string()),
+        ("retention.ms", "-1"),
+    ];
+    super::creation::internal_topic(broker, TOPIC, s.partitions, factor_key, min_isr, &configs)
 }
 
 /// Queries all partitions of all topics, and returns the results in the request's order.

@@ -23,6 +23,7 @@ pub(crate) fn creatable(topic: CreatableTopic) -> pb::CreatableTopic {
         name: topic.name,
         num_partitions: topic.num_partitions,
         replication_factor: i32::from(topic.replication_factor),
+        is_default_factor: false,
         assignments: topic
             .assignments
             .into_iter()

@@ -11,14 +11,14 @@ use std::{
 
 use super::{
     capacity::{ROOMY, footprint},
-    model::{MoveBlocker, Place, State},
+    model::{MoveBlocker, Partition, Place, State},
     placement::Placement,
     planner::{Change, Step},
 };
 use crate::{
-    base::{ErrorCode, Uuid},
+    base::{ErrorCode, NodeId, Uuid},
     controller::{command::ApiError, context::CommandContext},
-    metadata::{PartitionRegistration, management::Goal},
+    metadata::{PartitionRegistration, Topic, defaults::REPLICAS, management::Goal},
     pb::controller as pb,
 };
 
@@ -73,10 +73,39 @@ fn resize(
         host.dirs[dir].bytes = host.dirs[dir].bytes.saturating_add(bytes);
         places.push(Place { broker, dir: Some(dir) });
     }
-    let mut kept = places.iter().map(|place| cluster.model.brokers[place.broker].id);
-    match kept.find(|id| p.has_replica(*id) && !p.isr.contains(id)) {
-        Some(id) => Err(format!("its replica on broker {id} is not in sync: wait for it")),
-        None => Ok(places),
+    Ok(places)
+}
+
+/// The move that gives partition `at` `factor` replicas; `None` while it is in another move.
+pub(super) fn resizing(
+    cluster: &mut Placement,
+    at: usize,
+    p: &PartitionRegistration,
+    factor: usize,
+) -> Result<Option<Step>, String> {
+    let Partition { key, move_blocker, bytes, .. } = *cluster.partition(at);
+    let places = match move_blocker {
+        Some(MoveBlocker::Busy) => return Ok(None),
+        Some(MoveBlocker::NoLeader) => Err("it has no leader".to_owned()),
+        Some(MoveBlocker::Corrupt) => {
+            Err("its leader's log is corrupt: run vltava scrub".to_owned())
+        }
+        None => resize(cluster, at, p, factor),
+    }?;
+
+    let to = places.iter().map(|place| {
+        let broker = &cluster.model.brokers[place.broker];
+        (broker.id, place.dir.map_or(Uuid::UNASSIGNED_DIR, |dir| broker.dirs[dir].id))
+    });
+    let change = Change::Replicas { from: p.replicas.to_vec(), to: to.collect() };
+    Ok(Some(Step { key, goal: Goal::Replicas, bytes, change }))
+}
+
+fn check_kept_in_sync(step: &Step, p: &PartitionRegistration) -> Result<(), String> {
+    let Change::Replicas { to, .. } = &step.change else { return Ok(()) };
+    match to.iter().find(|(id, _)| p.has_replica(*id) && !p.isr.contains(id)) {
+        Some((id, _)) => Err(format!("its replica on broker {id} is not in sync: wait for it")),
+        None => Ok(()),
     }
 }
 
@@ -108,7 +137,7 @@ impl CommandContext<'_> {
         let (mut cluster, mut steps, mut moves_left) =
             (Placement::new(self.model(&states)), VecDeque::new(), 0);
         for at in 0..cluster.model.partitions.len() {
-            let super::model::Partition { key, move_blocker, bytes, .. } = *cluster.partition(at);
+            let key = cluster.partition(at).key;
             let Some((name, p)) =
                 topics.get(&key.0).zip(self.image().topics().partition(key.0, key.1))
             else {
@@ -120,31 +149,32 @@ impl CommandContext<'_> {
                 continue;
             }
             moves_left += 1;
-            let places = match move_blocker {
-                Some(MoveBlocker::Busy) => continue,
-                Some(MoveBlocker::NoLeader) => Err("it has no leader".to_owned()),
-                Some(MoveBlocker::Corrupt) => {
-                    Err("its leader's log is corrupt: run vltava scrub".to_owned())
-                }
-                None => resize(&mut cluster, at, p, factor),
-            };
-            let places = places.map_err(|why| {
-                refused(format!("Cannot give {name}-{} {factor} replicas: {why}.", key.1))
-            })?;
-            let to = places.iter().map(|place| {
-                let broker = &cluster.model.brokers[place.broker];
-                (broker.id, place.dir.map_or(Uuid::UNASSIGNED_DIR, |dir| broker.dirs[dir].id))
-            });
-            let change = Change::Replicas { from: p.replicas.to_vec(), to: to.collect() };
-            steps.push_back(Step { key, goal: Goal::Replicas, bytes, change });
+            let cannot =
+                |why| refused(format!("Cannot give {name}-{} {factor} replicas: {why}.", key.1));
+            if let Some(step) = resizing(&mut cluster, at, p, factor).map_err(cannot)? {
+                check_kept_in_sync(&step, p).map_err(cannot)?;
+                steps.push_back(step);
+            }
         }
         if !only_checks {
-            let (spent, capacity) = (self.watch_moves(&states), self.capacity());
-            let planned = std::mem::replace(&mut self.balancer.queue, steps);
-            self.start_moves(spent, capacity);
-            self.balancer.queue = planned;
+            for (id, name) in topics {
+                let before = self.image().topics().by_id(id).map(Topic::replication_factor);
+                if before.is_some_and(|before| before < REPLICAS && factor >= REPLICAS) {
+                    self.unpin_internal_min_isr(name);
+                }
+                self.stop_growth(name);
+            }
+            self.start_beside_plan(steps, &states);
         }
         let blockers = self.move_blockers().into_iter().map(|blocker| blocker.text).collect();
         Ok(pb::ManageReply { moves_left, blockers, ..pb::ManageReply::default() })
+    }
+
+    /// Starts those of `steps` that the budget allows, and drops the rest.
+    pub(super) fn start_beside_plan(&mut self, steps: VecDeque<Step>, states: &[(NodeId, State)]) {
+        let (spent, capacity) = (self.watch_moves(states), self.capacity());
+        let planned = std::mem::replace(&mut self.balancer.queue, steps);
+        self.start_moves(spent, capacity);
+        self.balancer.queue = planned;
     }
 }

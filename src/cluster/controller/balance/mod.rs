@@ -2,6 +2,7 @@
 //! it with the image, `planner` decides on moves, `moves` makes them a few at a time, `capacity`
 //! keeps them within the disks, `blockers` says what blocks them, and `requests` serves
 //! operators. Only started moves are in the metadata: a new controller plans the rest again.
+//! `factor` changes replication factors on request, and `growth` raises those that are defaults.
 //!
 //! # Balancing and decommissions
 //! 1. `node/usage_driver` reports sizes, rates and free space. They are soft state of the active
@@ -34,6 +35,7 @@ mod blockers;
 mod capacity;
 mod decommission;
 mod factor;
+mod growth;
 mod model;
 mod moves;
 mod placement;
@@ -50,6 +52,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) use self::decommission::{VoterState, Voters};
 use self::{
     blockers::{Blocker, Reverted},
+    growth::Growth,
     model::State,
     planner::Step,
     usage::Usage,
@@ -141,6 +144,7 @@ pub(super) struct Balancer {
     elects: bool,
     next_plan: Mono,
     next_tick: Mono,
+    growth: Growth,
     /// A drained node that the quorum is to remove.
     pub(super) voter_to_remove: Option<NodeId>,
 }
@@ -170,11 +174,13 @@ impl Balancer {
             elects: false,
             next_plan: now,
             next_tick: if has_work(image, policy) { now } else { Mono::NEVER },
+            growth: Growth::new(image, now),
             voter_to_remove: None,
         }
     }
 
     pub(super) fn committed(&mut self, delta: &Delta, policy: Policy) {
+        self.growth.committed(delta);
         // An undelete needs the sizes to place replacements.
         let (image, was_kept) = (delta.image(), delta.base().management().deleted());
         let purged = delta.management_changed().then(|| was_kept.keys().copied());
@@ -198,8 +204,8 @@ impl Balancer {
         }
     }
 
-    pub(super) const fn next_deadline(&self) -> Mono {
-        self.next_tick
+    pub(super) fn next_deadline(&self) -> Mono {
+        self.next_tick.min(self.growth.next_pass)
     }
 
     /// The goals have changed.

@@ -79,6 +79,7 @@ fn state_of(states: &[(NodeId, State)], id: NodeId) -> State {
 
 impl CommandContext<'_> {
     pub(in crate::controller) fn balance_if_due(&mut self) {
+        self.grow_if_due();
         let now = self.now.mono;
         if now < self.balancer.next_tick {
             return;

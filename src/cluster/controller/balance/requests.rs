@@ -105,7 +105,9 @@ impl CommandContext<'_> {
         let blockers = blockers.map(|blocker| blocker.text);
         let blockers = Self::down_broker(&states).into_iter().chain(blockers).collect();
         let throttle = if throttle == 0 { self.throttle() } else { throttle };
-        Ok(pb::ManageReply { blockers, ..self.describe(plan.steps.iter(), plan.after, throttle) })
+        let growth_blockers = self.balancer.growth.blockers.clone();
+        let described = self.describe(plan.steps.iter(), plan.after, throttle);
+        Ok(pb::ManageReply { blockers, growth_blockers, ..described })
     }
 
     fn begin_run(&mut self, throttle: u64) -> Result<pb::ManageReply, ApiError> {
@@ -137,8 +139,9 @@ impl CommandContext<'_> {
         apply(&mut model, self.balancer.queue.iter());
         let blockers = self.blockers().into_iter().map(|blocker| blocker.text).collect();
         let described = self.describe(self.balancer.queue.iter(), model, self.throttle());
+        let growth_blockers = self.balancer.growth.blockers.clone();
         // Without the flag, the tool of 0.6.0 warns that the copies may be incomplete.
-        pb::ManageReply { blockers, verifies_copies: true, ..described }
+        pb::ManageReply { blockers, growth_blockers, verifies_copies: true, ..described }
     }
 
     /// The started moves and the `steps` after them, which lead to `after`.

@@ -127,6 +127,11 @@ impl CommandContext<'_> {
             in_controlled_shutdown: same.is_some_and(|b| b.in_controlled_shutdown),
             cordoned_dirs: same.and_then(|b| b.cordoned_dirs.clone()),
         }));
+
+        self.follow_min_isr();
+        if let Some(registered) = self.image().brokers().get(id).cloned() {
+            self.raise_internal_min_isrs(existing.as_deref(), &registered);
+        }
         Ok(())
     }
 
@@ -253,6 +258,7 @@ impl CommandContext<'_> {
             return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, text));
         }
         self.draft.push(Record::UnregisterController { id });
+        self.follow_min_isr();
         Ok(())
     }
 
@@ -275,6 +281,7 @@ impl CommandContext<'_> {
             features: ranges_of(&c.features)?,
         };
         self.draft.push(Record::RegisterController(record));
+        self.follow_min_isr();
         Ok(())
     }
 }

@@ -166,11 +166,18 @@ impl CommandContext<'_> {
         if !p.has_replica(sender) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        let is_emptied = !a.whole && self.is_offline(p, sender);
+        if is_emptied && p.leader.is_none() {
+            // See `recovery`. The broker reports it again with the next change of the partition.
+            return Ok(());
+        }
+
         let may_lead = |n| self.may_lead(p, n, Effect::default());
         let rules = self.rules(topic, Election::Online);
         let change = ChangeBuilder::new(p, rules, &may_lead, &|n| self.default_dir(n))
             .advice(self.advice(key, p, rules, Effect::default()))
             .directory(sender, dir)
+            .unclean_shutdown(is_emptied.then_some(sender))
             .build(key.0, key.1);
         if let Some(change) = change {
             self.draft.push(Record::PartitionChange(change));

@@ -41,10 +41,9 @@ impl Effect {
 
 impl CommandContext<'_> {
     pub(in crate::controller) fn rules(&self, topic: &Topic, election: Election) -> Rules {
-        let factor = topic.partitions.head().map_or(1, |p| p.replicas.len());
         Rules {
             metadata_version: self.metadata_version(),
-            min_isr: self.min_isr(&topic.name, factor),
+            min_isr: self.configured_min_isr(&topic.name),
             elr: self.image().elr_enabled(),
             election,
         }
@@ -71,11 +70,19 @@ impl CommandContext<'_> {
     ) -> Option<PartitionChange> {
         let p = topic.partition(number)?;
         let isr = p.isr.iter().copied().filter(|n| !effect.takes(*n)).collect();
-        ChangeBuilder::new(p, rules, &|n| self.may_lead(p, n, effect), &|n| self.default_dir(n))
-            .advice(self.advice((topic.id, number), p, rules, effect))
+        let key = (topic.id, number);
+        let emptied = self.emptied_candidate(key, p, rules, effect);
+        let may_lead = |n| self.may_lead(p, n, effect) || Some(n) == emptied;
+        let default_dir = |n| self.default_dir(n);
+
+        let builder = ChangeBuilder::new(p, rules, &may_lead, &default_dir)
+            .advice(self.advice(key, p, rules, effect))
             .isr(isr)
-            .unclean_shutdown(effect.unclean)
-            .build(topic.id, number)
+            .unclean_shutdown(effect.unclean);
+        match emptied {
+            Some(n) => builder.directory(n, default_dir(n)).build(topic.id, number),
+            None => builder.build(topic.id, number),
+        }
     }
 
     /// Changes leader and ISR of `partitions` as `effect` demands.
@@ -167,6 +174,7 @@ impl CommandContext<'_> {
     pub(in crate::controller) fn unregister(&mut self, broker: &BrokerRegistration) {
         self.draft.push(Record::UnregisterBroker { broker: broker.id, epoch: broker.epoch });
         self.affect(self.in_isr_or_elr_of(broker.id), Effect::removes(broker.id));
+        self.follow_min_isr();
     }
 
     /// An incarnation has ended, as its successor reports.

@@ -17,7 +17,7 @@ use super::brokers::reports::Fitness;
 use crate::base::{Mutant, NodeId, PartitionId, Uuid, mutant};
 use crate::metadata::features::METADATA_VERSION_QUIET_SHRINK;
 use crate::metadata::record::PartitionChange;
-use crate::metadata::{LeaderRecoveryState, PartitionRegistration, reverts};
+use crate::metadata::{LeaderRecoveryState, PartitionRegistration, defaults, reverts};
 
 /// Which leader is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,8 @@ pub(super) enum Election {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
     pub(super) metadata_version: i16,
-    pub(super) min_isr: usize,
+    /// `None` follows the replication factor.
+    pub(super) min_isr: Option<usize>,
     pub(super) elr: bool,
     pub(super) election: Election,
 }
@@ -64,6 +65,8 @@ struct Advice {
 pub(super) struct ChangeBuilder<'a> {
     partition: &'a PartitionRegistration,
     rules: Rules,
+    /// The minimum ISR of this partition.
+    min_isr: usize,
     /// Whether a replica may lead: its broker is active and its directory online.
     may_lead: &'a dyn Fn(NodeId) -> bool,
     /// The directory of a replica that has none yet.
@@ -87,13 +90,10 @@ impl<'a> ChangeBuilder<'a> {
         may_lead: &'a dyn Fn(NodeId) -> bool,
         default_dir: &'a dyn Fn(NodeId) -> Uuid,
     ) -> Self {
-        let min_isr = match reverts::is_reverting(partition) {
-            true => rules.min_isr.min(reverts::replication_factor(partition)),
-            false => rules.min_isr,
-        };
         Self {
             partition,
-            rules: Rules { min_isr, ..rules },
+            rules,
+            min_isr: defaults::min_isr(rules.min_isr, reverts::replication_factor(partition)),
             may_lead,
             default_dir,
             isr: partition.isr.to_vec(),
@@ -197,7 +197,7 @@ impl<'a> ChangeBuilder<'a> {
     /// stops at `min.insync.replicas`, below which the partition would reject writes.
     fn evict_unfit(&mut self) {
         let Some(best) = self.best_fitness() else { return };
-        while self.isr.len() > self.rules.min_isr
+        while self.isr.len() > self.min_isr
             && let Some(worst) = self.isr.iter().copied().max_by_key(|n| self.fitness(*n))
             && self.fitness(worst) > best
         {
@@ -250,8 +250,7 @@ impl<'a> ChangeBuilder<'a> {
         let complete = self.isr.iter().chain(&self.elr).copied();
         let (added, original): (Vec<NodeId>, Vec<NodeId>) =
             complete.partition(|n| self.adding.contains(n));
-        let factor = self.replicas.len().saturating_sub(self.adding.len());
-        let has_enough = added.is_empty() || original.len() >= self.rules.min_isr.min(factor);
+        let has_enough = added.is_empty() || original.len() >= self.min_isr;
 
         has_enough && original_isr.iter().any(|n| self.confirmed.safe_copies.contains(n))
     }
@@ -261,7 +260,7 @@ impl<'a> ChangeBuilder<'a> {
         if !self.rules.elr {
             return;
         }
-        if self.isr.len() >= self.rules.min_isr {
+        if self.isr.len() >= self.min_isr {
             self.elr.clear();
             return;
         }
@@ -352,7 +351,8 @@ impl<'a> ChangeBuilder<'a> {
         let Some(leader) = leader else { return };
         if self.elr.contains(&leader) {
             self.isr = vec![leader];
-            self.elr.retain(|n| *n != leader);
+            // The minimum may have fallen while there was no leader.
+            self.elr.retain(|n| *n != leader && self.min_isr > 1);
         }
         if unclean {
             // Only its records count from now on.
@@ -454,7 +454,7 @@ mod tests {
     }
 
     fn rules(min_isr: usize, elr: bool, election: Election) -> Rules {
-        Rules { metadata_version: 30, min_isr, elr, election }
+        Rules { metadata_version: 30, min_isr: Some(min_isr), elr, election }
     }
 
     /// What becomes of `p` if the ISR is to be `isr` and only `alive` may lead.

@@ -109,6 +109,9 @@ impl CommandContext<'_> {
             return Err(handover::awaits(successor));
         }
         self.apply_manual(key, change);
+        if wanted.replicas.as_ref().is_some_and(|target| target.nodes.len() != factor) {
+            self.stop_growth(name);
+        }
 
         let after = self.image().topics().partition(key.0, key.1);
         match after.is_some_and(|p| is_reverting(p)) {

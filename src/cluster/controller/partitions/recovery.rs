@@ -10,6 +10,10 @@
 //! last leader has lost, or if its broker has no records at all while no majority of the replicas has
 //! reported.
 //!
+//! A replica that returns on a new disk stays offline while its partition has no leader, so that the
+//! metadata remembers the loss. If the last leader is such a replica, the other logs are known to
+//! lack records, unless `min.insync.replicas` has put every record on one of them.
+//!
 //! The most complete log may have been offline during a DeleteRecords. So the winner first takes
 //! over the last leader's log start offset, which is synced and covers every acknowledged deletion.
 //! Another replica's start may be the result of a wrong clock, and does not count.
@@ -20,7 +24,7 @@ use super::{Advice, Election, Recovery, Rules, elections::Effect};
 use crate::{
     base::{LeaderEpoch, Mutant, NodeId, Offset, mutant},
     controller::{brokers::reports::Fitness, context::CommandContext, index::PartitionKey},
-    metadata::{PartitionRegistration, Record, record::PartitionChange},
+    metadata::{PartitionRegistration, Record, defaults, record::PartitionChange, reverts},
     pb::controller::{LogPosition, WantedStart},
 };
 
@@ -125,8 +129,28 @@ impl CommandContext<'_> {
         Advice {
             lost: p.replicas.iter().copied().filter(is_lost).collect(),
             unfit: all.filter(|(_, fitness)| *fitness != Fitness::Fit).collect(),
-            recovery: self.recovery(key, p, rules.election == Election::Unclean, effect),
+            recovery: self.recovery(key, p, rules, effect),
         }
+    }
+
+    /// The replica on a new disk that an unclean election must take, for want of any other.
+    pub(super) fn emptied_candidate(
+        &self,
+        key: PartitionKey,
+        p: &PartitionRegistration,
+        rules: Rules,
+        effect: Effect,
+    ) -> Option<NodeId> {
+        let mut replicas = p.replicas.iter().copied();
+        if rules.election != Election::Unclean
+            || p.leader.is_some()
+            || replicas.clone().any(|n| self.may_lead(p, n, effect))
+        {
+            return None;
+        }
+
+        let is_active = |n| self.image().brokers().is_active(n) && !effect.takes(n);
+        replicas.find(|n| is_active(*n) && self.has_reported_log(key, *n))
     }
 
     /// How long a recovery waits for missing replicas.
@@ -226,6 +250,13 @@ impl CommandContext<'_> {
         let all_reported = p.replicas.iter().all(|n| log_of(*n).is_some());
         if ranks.iter().any(|(_, rank)| *rank > best) {
             return Recovery::Wait;
+        }
+        if last.is_some_and(|n| self.is_offline(p, n)) {
+            let lost = p.replicas.iter().filter(|n| self.is_offline(p, **n)).count();
+            let copies = defaults::min_isr(rules.min_isr, reverts::replication_factor(p));
+            if lost >= copies || !all_reported {
+                return Recovery::Wait;
+            }
         }
         if all_reported {
             return Recovery::Elect(winner);

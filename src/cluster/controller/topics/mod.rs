@@ -26,9 +26,11 @@ use crate::{
     base::{
         ErrorCode, Mutant, NodeId, PartitionId, Uuid, limits::PARTITIONS_PER_CREATE_MAX, mutant,
     },
-    config::{mirror::Origin, policy::TopicState},
+    config::{ConfigSource, mirror::Origin, policy::TopicState},
     metadata::{
-        BrokerRegistration, ConfigResource, PartitionRegistration, Record, configs::Properties,
+        BrokerRegistration, ConfigResource, PartitionRegistration, Record,
+        configs::Properties,
+        defaults::{self, GROWS, MIN_ISR, REPLICAS},
         record::Partition,
     },
     pb::controller as pb,
@@ -115,7 +117,7 @@ impl CommandContext<'_> {
     ) -> Result<pb::CreatableTopicResult, ApiError> {
         self.check_name(&t.name, taken)?;
         let resource = ConfigResource::topic(t.name.as_str());
-        let configs = configs_of(t)?;
+        let mut configs = configs_of(t)?;
         self.check_values(&configs)?;
         self.settings
             .schema
@@ -143,6 +145,9 @@ impl CommandContext<'_> {
             None,
             TopicState { partitions, replicas, ..policies::state(&t.name, &configs) },
         )?;
+        if factor < REPLICAS && t.assignments.is_empty() && self.chosen_factor(t).is_none() {
+            configs.insert(GROWS.to_owned(), "true".to_owned());
+        }
         if !validate_only {
             let mut records = vec![Record::Topic { name: t.name.as_str().into(), id }];
             records.extend(configs.iter().map(|(key, value)| Record::Config {
@@ -169,7 +174,7 @@ impl CommandContext<'_> {
             result.num_partitions = count;
             result.replication_factor = i32::try_from(factor).unwrap_or(i32::MAX);
             result.topic_config_error = 0;
-            result.configs = self.shown_configs(&configs);
+            result.configs = self.shown_configs(&configs, result.replication_factor);
         }
         Ok(result)
     }
@@ -230,14 +235,22 @@ impl CommandContext<'_> {
         {
             if let Some(Ok(configs)) = requested.get(result.name.as_str()).copied().map(configs_of)
             {
-                result.configs = self.shown_configs(&configs);
+                result.configs = self.shown_configs(&configs, result.replication_factor);
             }
         }
     }
 
-    fn shown_configs(&self, configs: &Properties) -> Vec<pb::CreatableTopicConfig> {
+    fn shown_configs(&self, configs: &Properties, factor: i32) -> Vec<pb::CreatableTopicConfig> {
         let cluster = self.image().configs().keys_of(&ConfigResource::all_brokers());
-        let all = self.settings.schema.effective_topic(configs, &cluster);
+        let mut all = self.settings.schema.effective_topic(configs, &cluster);
+        if !configs.contains_key(MIN_ISR)
+            && self.configured_min_isr("").is_none()
+            && let Some(entry) = all.iter_mut().find(|entry| entry.name == MIN_ISR)
+        {
+            let min_isr = defaults::min_isr(None, factor.try_into().unwrap_or(1));
+            (entry.value, entry.source) = (Some(min_isr.to_string()), ConfigSource::Default.code());
+        }
+
         all.into_iter()
             .map(|e| pb::CreatableTopicConfig {
                 name: e.name,
@@ -247,6 +260,15 @@ impl CommandContext<'_> {
                 is_sensitive: e.sensitive,
             })
             .collect()
+    }
+
+    /// The replication factor of `t`, if the request or a file sets it.
+    fn chosen_factor(&self, t: &pb::CreatableTopic) -> Option<i32> {
+        match t.replication_factor {
+            _ if t.is_default_factor => None,
+            -1 => self.configured_factor(),
+            given => Some(given),
+        }
     }
 
     /// Where the placer puts the partitions of a topic without assignments.
@@ -261,10 +283,7 @@ impl CommandContext<'_> {
         }
         let d = &self.settings.defaults;
         let count = if t.num_partitions == -1 { d.num_partitions } else { t.num_partitions };
-        let factor = match t.replication_factor {
-            -1 => i32::from(d.replication_factor),
-            given => given,
-        };
+        let factor = self.chosen_factor(t).unwrap_or_else(|| self.image().default_factor() as i32);
         let unable = |e: ApiError| {
             let why = e.message.unwrap_or_default();
             let text = format!("Unable to replicate the partition {factor} time(s): {why}");
@@ -285,11 +304,18 @@ impl CommandContext<'_> {
 
     /// Places new partitions over the brokers.
     pub(super) fn place(&mut self, count: usize, factor: usize) -> Result<Vec<Placed>, ApiError> {
-        let brokers = self.draft.image().brokers();
-        // One that is fenced has ended its shutdown, and may come back.
-        let usable = brokers.iter().filter(|b| b.fenced || !b.in_controlled_shutdown);
-        let usable = usable.filter(|b| self.takes_no_replicas(b).is_none());
-        let usable = usable.map(|b| Usable { id: b.id, rack: b.rack.clone(), fenced: b.fenced });
+        let brokers = self.image().brokers().iter();
+        let mut usable: Vec<_> = brokers.filter(|b| self.takes_no_replicas(b).is_none()).collect();
+        // One that is fenced has ended its shutdown, and may come back. One that is still stopping
+        // counts likewise if it is needed, or creations would fail in every rolling restart.
+        let stays = |b: &BrokerRegistration| b.fenced || !b.in_controlled_shutdown;
+        if usable.iter().filter(|b| stays(b)).count() >= factor {
+            usable.retain(|b| stays(b));
+        }
+
+        let usable = usable.into_iter();
+        let usable =
+            usable.map(|b| Usable { id: b.id, rack: b.rack.clone(), fenced: !b.is_active() });
         let usable = self.avoid_unwritable(usable.collect(), factor);
         let placed = Placer::new(usable, self.rng).place(count, factor)?;
         placed

@@ -178,7 +178,7 @@ impl CommandContext<'_> {
     }
 
     /// Nothing would keep the point for the loads of a deleted topic, nor report them.
-    pub(super) fn check_loaded(&self, id: Uuid) -> Result<(), ApiError> {
+    pub(in crate::controller) fn check_loaded(&self, id: Uuid) -> Result<(), ApiError> {
         match self.backups().is_loading(id) {
             true => Err(invalid("The topic was deleted during its restore: restore it again.")),
             false => Ok(()),

@@ -22,6 +22,7 @@ use crate::{
         ConfigResource, History, Record, ResourceType,
         backup::Backups,
         configs::Properties,
+        defaults::MIN_ISR,
         features::{RECORDS_VERSION_KEPT_MARKERS, RECORDS_VERSION_TIERS, REMOTE_STORAGE},
         record::decode_batch,
         tiers::{ENABLE, Head, TierRecord, is_tiered},
@@ -250,6 +251,10 @@ impl CommandContext<'_> {
         match record {
             Record::Acl { id, acl } => Ok(acls.get(*id).is_none() && !acls.contains(acl)),
             Record::ScramCredential { .. } | Record::ClientQuota { .. } => Ok(true),
+            // 0.6.0 backed up its automatic value, which must not shadow this cluster's files.
+            Record::Config { key, value: Some(value), .. } if key == MIN_ISR && value == "1" => {
+                Ok(false)
+            }
             Record::Config { resource, key, value: Some(_) }
                 if resource.kind != ResourceType::Topic
                     && !History::is_stored_in(resource)

@@ -232,7 +232,7 @@ impl CommandContext<'_> {
         let configured = kept.topic.configs.get("min.insync.replicas");
         let configured = configured.and_then(|value| value.trim().parse().ok());
         // The topic has no configs of its own in the image yet, so this is the cluster's default.
-        let min_isr = configured.unwrap_or_else(|| self.min_isr("", usize::MAX));
+        let min_isr = configured.unwrap_or_else(|| self.min_isr("", state.replicas.len()));
         let is_below = state.isr.len() < min_isr.min(state.replicas.len());
         if !is_below || state.leader.is_none() || !self.image().elr_enabled() {
             return;

@@ -446,7 +446,13 @@ impl VoterChanges {
         let late = || VoterChangeError::TimedOut("the change was not committed in time".to_owned());
         let changed = timeout_at(deadline, self.raft.change_membership(change, true));
         match changed.await.map_err(|_| late())? {
-            Ok(_) => {
+            Ok(written) => {
+                // The next change starts from the metrics, which can lag behind this response. It
+                // would take a new learner for unknown, and remove it if it is slow to catch up.
+                let (mut metrics, id) = (self.raft.server_metrics(), Some(written.log_id));
+                let shown = metrics.wait_until(|m| *m.membership_config.log_id() >= id);
+                shown.await.map_err(|e| VoterChangeError::Fatal(e.to_string()))?;
+
                 tracing::info!(members = %self.members(), "The members of the quorum changed");
                 Ok(())
             }

@@ -77,11 +77,15 @@ keys! {
     /// Default number of partitions for new topics. A broker that sets it uses its own value for the
     /// topics that it auto-creates.
     "num.partitions": int(1).min(1) => num_partitions: i32;
-    /// Default replication factor for new topics. A broker that sets it uses its own value for the
-    /// topics that it auto-creates.
-    "default.replication.factor": int(1) => default_replication_factor: i32;
-    /// Minimum number of in-sync replicas required to acknowledge a write with acks=all.
-    "min.insync.replicas": int(1).min(1).cluster_wide() => min_insync_replicas: i32;
+    /// Default replication factor for new topics. Unset, a topic gets one replica for each broker,
+    /// up to three, and more as brokers join. A broker that sets it uses its own value for the
+    /// topics that it auto-creates. Otherwise the controller's value applies, or else the highest
+    /// of the brokers' values.
+    "default.replication.factor": int(3) => default_replication_factor: i32;
+    /// Minimum number of in-sync replicas required to acknowledge a write with acks=all. Unset, it
+    /// is 2 for partitions with three or more replicas, and otherwise 1. The highest value in any
+    /// node's file applies to the cluster, unless a cluster-wide dynamic config sets it.
+    "min.insync.replicas": int(2).min(1).cluster_wide() => min_insync_replicas: i32;
     /// Java policy class that validates topic creation.
     "create.topic.policy.class.name": class().controller().refused(JAVA);
     /// Java policy class that validates configuration changes.

@@ -75,8 +75,8 @@ keys! {
         => consumer_regex_refresh_interval_ms: i32;
     /// Number of partitions of `__consumer_offsets`.
     "offsets.topic.num.partitions": int(50).min(1).broker() => offsets_partitions: i32;
-    /// Replication factor of `__consumer_offsets`. The topic is not created until that many brokers
-    /// are alive; use 1 for a single broker.
+    /// Replication factor of `__consumer_offsets`. Unset, it is the number of
+    /// brokers, up to three, and rises as brokers join. If set, the topic needs that many brokers.
     "offsets.topic.replication.factor": short(3).min(1).broker() => offsets_replication_factor: i16;
     /// Segment size of `__consumer_offsets` in bytes.
     "offsets.topic.segment.bytes": int(104_857_600).min(1).broker() => offsets_segment_bytes: i32;

@@ -8,11 +8,11 @@ keys! {
 
     /// Number of partitions of `__share_group_state`.
     "share.coordinator.state.topic.num.partitions": int(50).min(1).broker() => partitions: i32;
-    /// Replication factor of `__share_group_state`. The topic is not created until that many
-    /// brokers are alive; use 1 for a single broker.
+    /// Replication factor of `__share_group_state`. Unset, it is the number of
+    /// brokers, up to three, and rises as brokers join. If set, the topic needs that many brokers.
     "share.coordinator.state.topic.replication.factor": short(3).min(1).broker()
         => replication_factor: i16;
-    /// `min.insync.replicas` of `__share_group_state`.
+    /// `min.insync.replicas` of `__share_group_state`. Unset, it is 1 below three replicas.
     "share.coordinator.state.topic.min.isr": short(2).min(1).broker() => min_insync_replicas: i16;
     /// Segment size of `__share_group_state` in bytes.
     "share.coordinator.state.topic.segment.bytes": int(104_857_600).min(1).broker()

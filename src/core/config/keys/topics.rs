@@ -82,7 +82,7 @@ keys! {
     "min.cleanable.dirty.ratio": double(0.5)
         .fraction().broker_key("log.cleaner.min.cleanable.ratio") => min_cleanable_dirty_ratio: f64;
     /// Minimum number of in-sync replicas required to acknowledge a write with acks=all.
-    "min.insync.replicas": int(1).min(1).broker_key("min.insync.replicas")
+    "min.insync.replicas": int(2).min(1).broker_key("min.insync.replicas")
         => min_insync_replicas: i32;
     /// Whether to preallocate the full size of a new segment.
     "preallocate": boolean(false).broker_key("log.preallocate") => preallocate: bool;

@@ -12,10 +12,10 @@ keys! {
     "transactional.id.expiration.ms": int(604_800_000).min(1).broker() => id_expiration_ms: i32;
     /// Number of partitions of `__transaction_state`.
     "transaction.state.log.num.partitions": int(50).min(1).broker() => partitions: i32;
-    /// Replication factor of `__transaction_state`. The topic is not created until that many
-    /// brokers are alive; use 1 for a single broker.
+    /// Replication factor of `__transaction_state`. Unset, it is the number of
+    /// brokers, up to three, and rises as brokers join. If set, the topic needs that many brokers.
     "transaction.state.log.replication.factor": short(3).min(1).broker() => replication_factor: i16;
-    /// `min.insync.replicas` of `__transaction_state`.
+    /// `min.insync.replicas` of `__transaction_state`. Unset, it is 1 below three replicas.
     "transaction.state.log.min.isr": int(2).min(1).broker() => min_insync_replicas: i32;
     /// Segment size of `__transaction_state` in bytes.
     "transaction.state.log.segment.bytes": int(104_857_600).min(1).broker() => segment_bytes: i32;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Offset, mutant},
-    metadata::{LeaderRecoveryState, PartitionRegistration, reverts},
+    metadata::{LeaderRecoveryState, PartitionRegistration, defaults, reverts},
     replica::brokers::Brokers,
 };
 
@@ -268,9 +268,9 @@ impl Leader {
         self.recovery = registration.recovery;
     }
 
-    /// Leaves the replicas of a cancelled reassignment out only while the ELR is empty. A controller
-    /// before 0.6.0 counts them, and takes the ELR to have all that is committed. Returns whether
-    /// the count has changed.
+    /// Leaves the new replicas of a reassignment out only while the ELR is empty. A controller of
+    /// 0.6.0 counts them, and takes the ELR to have all that is committed. Returns whether the count
+    /// has changed.
     pub(super) fn count_replicas(&mut self, registration: &PartitionRegistration) -> bool {
         let count = match registration.elr() {
             [] => reverts::replication_factor(registration),
@@ -321,6 +321,12 @@ impl Leader {
     #[must_use]
     pub fn remotes(&self) -> &[Remote] {
         &self.remotes
+    }
+
+    /// `min.insync.replicas`, or its default for this partition.
+    #[must_use]
+    pub(crate) fn wanted_isr(&self, configured: Option<usize>) -> usize {
+        configured.unwrap_or_else(|| defaults::min_isr(None, self.replication_factor))
     }
 
     /// `min.insync.replicas`, as far as there are so many replicas.

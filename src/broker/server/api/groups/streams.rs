@@ -145,8 +145,8 @@ fn creatable(topic: &InternalTopic) -> pb::CreatableTopic {
             0 => -1,
             own => i32::from(own),
         },
-        assignments: Vec::new(),
         configs: configs.collect(),
+        ..Default::default()
     }
 }
 
