@@ -24,7 +24,7 @@ use super::{Advice, Election, Recovery, Rules, elections::Effect};
 use crate::{
     base::{LeaderEpoch, Mutant, NodeId, Offset, mutant},
     controller::{brokers::reports::Fitness, context::CommandContext, index::PartitionKey},
-    metadata::{PartitionRegistration, Record, defaults, record::PartitionChange, reverts},
+    metadata::{PartitionRegistration, Record, record::PartitionChange, reverts},
     pb::controller::{LogPosition, WantedStart},
 };
 
@@ -129,7 +129,7 @@ impl CommandContext<'_> {
         Advice {
             lost: p.replicas.iter().copied().filter(is_lost).collect(),
             unfit: all.filter(|(_, fitness)| *fitness != Fitness::Fit).collect(),
-            recovery: self.recovery(key, p, rules, effect),
+            recovery: self.recovery(key, p, rules.election == Election::Unclean, effect),
         }
     }
 
@@ -253,7 +253,8 @@ impl CommandContext<'_> {
         }
         if last.is_some_and(|n| self.is_offline(p, n)) {
             let lost = p.replicas.iter().filter(|n| self.is_offline(p, **n)).count();
-            let copies = defaults::min_isr(rules.min_isr, reverts::replication_factor(p));
+            let topic = self.image().topics().by_id(key.0).map_or("", |topic| &topic.name);
+            let copies = self.min_isr(topic, reverts::replication_factor(p));
             if lost >= copies || !all_reported {
                 return Recovery::Wait;
             }
