@@ -84,6 +84,49 @@ fn plan_run_and_config_check_refuse_what_the_start_would() {
 }
 
 #[test]
+fn new_defaults_are_announced_and_expected_and_stay_out_of_a_rollback() {
+    // With its default factor, the topic is marked to grow.
+    let mut node = Node::alone("");
+    node.make(&requests::create("t", 2, -1));
+    send(&node.client().create().unwrap());
+    node.stop();
+    let rollback = takeover(&node, "rollback", 0);
+    assert!(
+        rollback.contains("the default of default.replication.factor is 1 again"),
+        "{rollback}"
+    );
+    fs::remove_file(node.data.join("takeover.json")).unwrap();
+
+    let snapshots = fs::read_dir(node.data.join("__cluster_metadata-0")).unwrap();
+    let snapshots: Vec<_> = snapshots
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|suffix| suffix == "checkpoint"))
+        .map(|path| String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned())
+        .collect();
+    assert!(!snapshots.is_empty() && snapshots.iter().all(|text| !text.contains("vltava.")));
+
+    let plan = takeover(&node, "plan", 0);
+    for key in ["default.replication.factor", "min.insync.replicas", "vltava.topic.undelete.ms"] {
+        assert!(plan.contains(&format!("changes  the default of {key} is ")), "{plan}");
+    }
+
+    let (list, earlier) = (takeover(&node, "verify", 0), node.dir.join("before.txt"));
+    fs::write(&earlier, &list).unwrap();
+    append(&node, "min.insync.replicas=2");
+    takeover(&node, "run", 0);
+    node.restart();
+    eventually("the broker is there", || node.metadata().is_some_and(|m| m.brokers.len() == 1));
+    node.stop();
+    let verify = format!("verify --against {}", earlier.display());
+    takeover(&node, &verify, 0);
+
+    // A value that was chosen must stay.
+    assert!(list.contains("min.insync.replicas=1"), "{list}");
+    fs::write(&earlier, list.replace("min.insync.replicas=1", "min.insync.replicas=3")).unwrap();
+    assert!(takeover(&node, &verify, 1).contains("min.insync.replicas=3"));
+}
+
+#[test]
 fn records_that_would_not_be_served_are_refused() {
     let node = kafka();
     let file = node.data.join("t-0/partition.metadata");

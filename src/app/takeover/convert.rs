@@ -34,14 +34,6 @@ const DROPPED: [&str; 11] = [
     "log.message.format.version",
     "delegation.token.master.key",
 ];
-/// The keys of internal topics, with their defaults, which need so many brokers.
-const INTERNAL_TOPICS: [(&str, usize); 5] = [
-    ("offsets.topic.replication.factor", 3),
-    ("transaction.state.log.replication.factor", 3),
-    ("transaction.state.log.min.isr", 2),
-    ("share.coordinator.state.topic.replication.factor", 3),
-    ("share.coordinator.state.topic.min.isr", 2),
-];
 const VOTERS: usize = 3;
 
 /// The new files.
@@ -88,7 +80,6 @@ impl Template {
     fn new(
         old: &Keys,
         registered: Option<&Registration>,
-        brokers: usize,
         notes: &mut Vec<String>,
     ) -> Result<Self, String> {
         let (host, port) =
@@ -158,13 +149,6 @@ impl Template {
             (text(old, "delegation.token.master.key"), text(old, "delegation.token.secret.key"))
         {
             set("delegation.token.secret.key", secret);
-        }
-        for (key, _) in INTERNAL_TOPICS
-            .iter()
-            .filter(|(key, default)| brokers < *default && text(old, key).is_none())
-        {
-            set(key, &brokers.to_string());
-            notes.push(format!("{key} is set to {brokers}, the number of brokers"));
         }
         for (name, value) in old {
             if let Some(min) = keys::server_key(name)
@@ -294,7 +278,7 @@ pub(crate) fn convert(
     let (mut ids, mut known, mut notes) =
         (brokers::all(znodes), brokers::registered(znodes)?, Vec::new());
     ids.insert(own);
-    let template = Template::new(old, known.get(&own), ids.len(), &mut notes)?;
+    let template = Template::new(old, known.get(&own), &mut notes)?;
     known.insert(own, template.own.clone());
     let voters = match controllers.map(str::to_owned).or_else(|| brokers::claimed_voters(znodes)) {
         Some(list) => split_list(&list)
@@ -360,7 +344,7 @@ mod tests {
         let bound: Vec<_> =
             config.listeners.iter().map(|l| (&*l.endpoint.host, l.endpoint.port)).collect();
         assert_eq!((config.node_id.0, bound), (1001, vec![("old", 9093), ("127.0.0.1", 9094)]));
-        assert_eq!(config.layers.get::<i64>("offsets.topic.replication.factor"), 1);
+        assert_eq!(config.layers.given("offsets.topic.replication.factor"), None);
     }
 
     #[test]

@@ -8,8 +8,8 @@
 //! # Takeover
 //! 1. `takeover/kafka/log` reads Kafka's newest snapshot and log, or `takeover/zookeeper` its
 //!    znodes, into an image. `takeover/plan` and `takeover/survey` check it and the partitions,
-//!    `takeover/settings` the configs, `preflight` the host. `takeover/convert` writes config files
-//!    for ZooKeeper-mode brokers.
+//!    `takeover/settings` and `takeover/defaults` the configs, `preflight` the host.
+//!    `takeover/convert` writes config files for ZooKeeper-mode brokers.
 //! 2. `takeover/exchange` raises every monotonic counter, writes the converted metadata into a
 //!    staging directory, and reads it back.
 //! 3. `takeover/swap` moves it into place by renames. `takeover.json` records the progress; no node
@@ -29,6 +29,7 @@
 
 pub(crate) mod brokers;
 pub(crate) mod convert;
+mod defaults;
 mod digest;
 mod exchange;
 #[cfg(test)]

@@ -329,7 +329,7 @@ impl StoppedNode<'_> {
             );
         }
         let mut oldest = oldest_for(&found.image);
-        settings::judge_rollback(&found.image, oldest, out);
+        settings::judge_rollback(&found.image, self.config, oldest, out);
         let mut strays = Vec::new();
         for dir in &self.dirs {
             for entry in self.fs.read_dir(dir).map_err(at(dir))?.iter().filter(|e| e.is_dir) {

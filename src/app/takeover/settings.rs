@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::plan::{Findings, Weight, some};
+use super::{
+    defaults,
+    plan::{Findings, Weight, some},
+};
 use crate::{
     config::{
         ConfigSource, Layers, ServerConfig, keys,
@@ -145,10 +148,11 @@ fn add_changes(changes: &BTreeMap<String, Vec<String>>, out: &mut Findings) {
 /// What becomes of the configs of a cluster that runs Kafka `release` or later.
 pub(super) fn judge(image: &Image, config: &ServerConfig, release: Release, out: &mut Findings) {
     add_changes(&rewritten(image, from_kafka).1, out);
+    let layers = layers(image, config);
+    defaults::judge(config, &layers, out);
     if !config.roles.broker {
         return;
     }
-    let layers = layers(image, config);
     let mut dynamic = layers.dynamic_default.clone();
     dynamic.extend(layers.dynamic_broker.clone());
     for (name, text) in &dynamic {
@@ -210,7 +214,14 @@ pub(super) fn judge(image: &Image, config: &ServerConfig, release: Release, out:
 }
 
 /// What becomes of the configs in a rollback to Kafka `oldest` or later, and what some releases reject.
-pub(super) fn judge_rollback(image: &Image, oldest: Release, out: &mut Findings) {
+pub(super) fn judge_rollback(
+    image: &Image,
+    config: &ServerConfig,
+    oldest: Release,
+    out: &mut Findings,
+) {
+    defaults::judge_rollback(config, &layers(image, config), out);
+
     let (records, changes) = rewritten(image, |kind, configs| to_kafka(kind, configs, oldest));
     add_changes(&changes, out);
     let mut edits: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -28,6 +28,7 @@ use crate::{
         ServerConfig, Sources,
         legacy::{self, Release},
     },
+    metadata::{ConfigResource, listing::Resource},
     os::{OsFs, process},
     takeover::{
         self, WAYS_FROM_ZOOKEEPER, Weight, brokers,
@@ -293,6 +294,7 @@ fn verify(a: &Verify) -> Result<ExitCode, String> {
         earlier.iter().flat_map(|list| list.lines()).map(str::to_owned).collect();
     let mut now: BTreeSet<_> = lines.into_iter().collect();
     leave_out_unknown(&mut earlier, &mut now);
+    leave_out_automatic_min_isr(&mut earlier, &mut now);
     // With ZooKeeper, Kafka lists SCRAM users under their URL-encoded names.
     let decode = |line: String| {
         let is_encoded = line.starts_with("user ") && !now.contains(&line);
@@ -348,6 +350,19 @@ fn leave_out_unknown(earlier: &mut BTreeSet<String>, now: &mut BTreeSet<String>)
         let plain =
             |line: String| topic(&line).filter(|plain| without_id.contains(plain)).unwrap_or(line);
         *list = std::mem::take(list).into_iter().map(plain).collect();
+    }
+}
+
+/// Removes the `min.insync.replicas` of all brokers from two lists, unless the earlier one has a
+/// chosen value. Controllers store it by themselves: Kafka's once, and ours as the files change.
+fn leave_out_automatic_min_isr(earlier: &mut BTreeSet<String>, now: &mut BTreeSet<String>) {
+    let all = ConfigResource::all_brokers();
+    let line = |value| Resource::Setting(&all, "min.insync.replicas", value).to_string();
+    let (prefix, automatic) = (line(""), line("1"));
+
+    earlier.remove(&automatic);
+    if !earlier.iter().any(|line| line.starts_with(&prefix)) {
+        now.retain(|line| !line.starts_with(&prefix));
     }
 }
 
