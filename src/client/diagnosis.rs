@@ -9,6 +9,8 @@ pub struct Diagnosis {
     pub unchecked: Vec<String>,
     /// Worth knowing, and nothing wrong.
     pub notes: Vec<String>,
+    /// Topics with a single replica among several brokers. That may have been chosen.
+    pub unreplicated: Option<Problem>,
     /// `None` if the cluster is no mirror.
     pub mirror: Option<MirrorLag>,
     /// The topics that the lines may name.

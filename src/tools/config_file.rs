@@ -7,7 +7,7 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::{
-    admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
+    admin::{self, Admin, AdminError, Bootstrap, ClientProperties, configs::Kind},
     args,
     output::{self, fail},
     server_file,
@@ -112,6 +112,12 @@ pub(super) async fn broker_configs(
     let result = response.results.pop().unwrap_or_default();
     AdminError::check(result.error_code, result.error_message)?;
     Ok(result.configs)
+}
+
+/// All configs of some running broker.
+pub(super) async fn configs_of_any_broker(admin: &mut Admin) -> Result<Vec<Running>, AdminError> {
+    let id = admin.describe_cluster(false).await?.controller_id;
+    admin.configs(Kind::Broker, &id.to_string(), false).await
 }
 
 /// One key, in both output formats.

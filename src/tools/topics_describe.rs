@@ -254,6 +254,13 @@ pub(super) fn min_isr(entries: &[DescribeConfigsResourceResult]) -> usize {
     min_isr.and_then(|e| e.value.as_deref()?.parse().ok()).unwrap_or(1)
 }
 
+/// The `min.insync.replicas` that somebody has set. The default follows the replication factor.
+pub(super) fn stated_min_isr(entries: &[DescribeConfigsResourceResult]) -> Option<usize> {
+    let min_isr = entries.iter().find(|e| e.name == "min.insync.replicas")?;
+    let is_default = min_isr.config_source == crate::config::ConfigSource::Default.code();
+    min_isr.value.as_deref().filter(|_| !is_default)?.parse().ok()
+}
+
 fn shown(p: &Partition, seen: &Seen<'_>, report: &Report, min_isr: usize) -> bool {
     let (isr, led) = (p.isr_nodes.len(), p.leader_id >= 0);
     !report.is_of_partitions()

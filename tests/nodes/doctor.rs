@@ -13,7 +13,7 @@ use crate::{
     tiered::{Bucket, now_ms},
 };
 
-const ALL_CLEAR: &str = "nothing is wrong\n";
+const ALL_CLEAR: &str = "nothing is wrong";
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
@@ -85,6 +85,61 @@ fn a_hanging_transaction_is_named_and_a_legal_one_is_not() {
     let abort = "abort --topic hangs --partition 0 --start-offset 0";
     vltava(&format!("transactions --bootstrap-server {servers} {abort}")).unwrap();
     await_well(cluster.node(2));
+}
+
+fn factors(node: &Node, topic: &str) -> Vec<usize> {
+    let topics = node.metadata().unwrap().topics;
+    let found = topics.into_iter().find(|t| t.name.as_deref() == Some(topic));
+    found.iter().flat_map(|t| &t.partitions).map(|p| p.replica_nodes.len()).collect()
+}
+
+#[test]
+fn topics_with_one_replica_are_named_with_the_command_that_replicates_them() {
+    let roles = [Roles::Both, Roles::Broker, Roles::Broker];
+    let cluster = Cluster::with(&roles, "offsets.topic.replication.factor=1\n");
+    let node = cluster.node(1);
+    node.make(&requests::place("_schemas", &[&[2]]));
+    node.make(&requests::place("orders", &[&[1], &[3]]));
+    node.make(&requests::place("safe", &[&[1, 2]]));
+    write(node, "orders", &Batch::of(3, 10, now_ms()), None, -1);
+    // The search for a coordinator creates its topic.
+    _ = tool(node, "consumer-groups --describe --group g");
+    eventually("there is an offsets topic", || factors(node, "__consumer_offsets") == [1; 3]);
+    await_well(node);
+
+    let text = tool(node, "doctor --strict").unwrap();
+    assert!(text.contains("single replica: __consumer_offsets, _schemas, orders\n"), "{text}");
+    assert!(text.ends_with("but one lost disk would destroy the topics above\n"), "{text}");
+    let (_, command) = text.split_once("run: vltava ").unwrap();
+    vltava(command.lines().next().unwrap()).unwrap();
+
+    for topic in ["__consumer_offsets", "_schemas", "orders"] {
+        eventually("it has three replicas", || factors(node, topic).iter().all(|n| *n == 3));
+    }
+    assert_eq!(factors(node, "safe"), [2]);
+    eventually("no note is left", || {
+        tool(node, "doctor").is_ok_and(|text| text.ends_with("nothing is wrong\n"))
+    });
+}
+
+#[test]
+fn a_factor_is_lowered_below_min_isr_only_if_that_is_the_default() {
+    let cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], "");
+    let node = cluster.node(1);
+    node.make(&requests::place("plain", &[&[1, 2, 3]]));
+    cluster.create("strict", 1);
+
+    let both = "topic alter plain strict --replication-factor";
+    assert_fails(tool(node, &format!("{both} 1")), "below min.insync.replicas=2 of topic strict");
+    assert_fails(tool(node, &format!("{both} 4 -p 2")), "4 replicas");
+    assert_fails(tool(node, &format!("{both} 2 absent")), "absent does not exist");
+    assert_eq!([factors(node, "plain"), factors(node, "strict")], [[3], [3]]);
+
+    tool(node, "topic alter plain -r 1").unwrap();
+    tool(node, "topic alter strict -r 1 -p 2 -c min.insync.replicas=1").unwrap();
+    eventually("all have one replica", || {
+        factors(node, "plain") == [1] && factors(node, "strict") == [1, 1]
+    });
 }
 
 /// Two brokers that authenticate to each other as the SCRAM user `node`.

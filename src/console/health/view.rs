@@ -53,7 +53,9 @@ impl Health {
         };
 
         let age = duration(age.as_secs().try_into().unwrap_or(i64::MAX));
-        let has_findings = !diagnosis.problems.is_empty() || !diagnosis.unchecked.is_empty();
+        let has_findings = !diagnosis.problems.is_empty()
+            || !diagnosis.unchecked.is_empty()
+            || diagnosis.unreplicated.is_some();
         html! {
             #health {
                 @match diagnosis.mirror.filter(|_| is_open) {
@@ -85,6 +87,7 @@ impl Health {
             Some(d) if !d.problems.is_empty() => ("bad", count(d.problems.len(), "problem")),
             Some(_) if !is_calm || !is_backed_up => ("bad", "needs attention".to_owned()),
             Some(d) if !d.unchecked.is_empty() => ("unknown", "not fully checked".to_owned()),
+            Some(d) if d.unreplicated.is_some() => ("unknown", "not all replicated".to_owned()),
             Some(_) if self.backup == Backup::NoPoint => ("unknown", "not backed up".to_owned()),
             Some(_) => ("good", "no problem found".to_owned()),
         };
@@ -119,12 +122,15 @@ fn mirror_lag(lag: MirrorLag) -> Markup {
 }
 
 fn findings(diagnosis: &Diagnosis) -> Markup {
-    let Diagnosis { problems, unchecked, .. } = diagnosis;
+    let Diagnosis { problems, unchecked, unreplicated, .. } = diagnosis;
     html! {
         @for Problem { findings, fix } in problems.iter().take(PROBLEMS_MAX) {
             .finding { (lines(findings, "bad", LINES_MAX)) p { (fix) } }
         }
         (rest(problems.len(), PROBLEMS_MAX))
+        @if let Some(Problem { findings, fix }) = unreplicated {
+            .finding.unchecked { (lines(findings, "unknown", LINES_MAX)) p { (fix) } }
+        }
         @if !unchecked.is_empty() {
             .finding.unchecked { (lines(unchecked, "unknown", LINES_MAX)) }
         }
@@ -169,6 +175,15 @@ mod tests {
         assert!(!render(passed(), Backup::Off, false).contains(WELL));
         assert!(!render(passed(), late, true).contains(WELL));
         assert!(!render(passed(), Backup::NoPoint, true).contains(WELL));
+    }
+
+    #[test]
+    fn topics_with_a_single_replica_get_no_all_clear() {
+        let problem = Problem { findings: vec!["orders".to_owned()], fix: "alter".to_owned() };
+        let diagnosis = Diagnosis { unreplicated: Some(problem), ..Diagnosis::default() };
+        let page = render(Some(diagnosis), Backup::Off, true);
+
+        assert!(!page.contains(WELL) && page.contains("orders") && page.contains("alter"));
     }
 
     #[test]

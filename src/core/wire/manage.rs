@@ -74,6 +74,8 @@ messages! {
         format_level: i8 = 0.., tag 1;
         /// Moves complete only with safe copies. Only the tools of 0.6.0 read it.
         verifies_copies: bool = 0.., tag 2;
+        /// Why topics with the default replication factor cannot get their missing replicas.
+        growth_blockers: Vec<String> = 0.., tag 3;
     }
 
     /// The space of a log directory, as its broker last reported it.

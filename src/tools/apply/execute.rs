@@ -1,41 +1,22 @@
 //! Sends the steps of a plan: once for the cluster to validate them, and once to make them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
+use tokio::time::sleep;
 
 use super::{
     plan::{Action, Stage, Step},
     subjects::Subjects,
 };
 use crate::{
-    admin::{Address, Admin, AdminError, changes::Change, partitions::address},
+    admin::{Admin, AdminError, changes::Change},
     base::ErrorCode,
     config::policy,
-    manage::when_reported,
-    net::resolver,
-    output::note,
+    manage::factor::{self, TOPICS_PER_REQUEST},
     progress::Progress,
-    wire::{
-        api::metadata::MetadataRequest,
-        manage::{ManageRequest, action},
-    },
 };
 
 const POLL: Duration = Duration::from_millis(200);
-/// A request for the next moves is audited, so it is repeated only when one has ended, or after this.
-const REPEAT: Duration = Duration::from_secs(10);
-/// Their names fit into one string.
-const TOPICS_PER_REQUEST: usize = 100;
-/// For a broker to respond, and for one that does not to be fenced.
-const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
-const FENCED_WITHIN: Duration = Duration::from_secs(60);
 const BAR_WIDTH: usize = 30;
 
 fn admin_batch(steps: &[Step]) -> Vec<&Change> {
@@ -52,10 +33,6 @@ fn factor_batch(steps: &[Step], wanted: i16) -> Vec<&str> {
         _ => None,
     });
     topics.take(TOPICS_PER_REQUEST).collect()
-}
-
-fn factor_request(action: i8, topics: &[&str], factor: i16) -> ManageRequest {
-    ManageRequest { action, name: topics.join(","), node: factor.into(), ..Default::default() }
 }
 
 fn bar(verb: &str, done: usize, all: usize) -> String {
@@ -93,10 +70,7 @@ pub(super) async fn validate(admin: &mut Admin, steps: &[Step]) -> Result<Vec<St
             Action::Replicas { factor, .. } => {
                 let topics = factor_batch(&steps[done..], *factor);
                 let mut results = vec![Ok(()); topics.len()];
-                if let Err(e) =
-                    when_reported(admin, &factor_request(action::CHECK_FACTOR, &topics, *factor))
-                        .await
-                {
+                if let Err(e) = factor::check(admin, &topics, *factor).await {
                     let named = topics
                         .iter()
                         .rposition(|topic| e.to_string().contains(&format!(" {topic}-")));
@@ -152,9 +126,8 @@ pub(super) async fn make(
             Action::Admin(_) => within_quota(admin, &admin_batch(&steps[done..])).await,
             Action::Replicas { factor, .. } => {
                 let topics = factor_batch(&steps[done..], *factor);
-                let request = factor_request(action::SET_FACTOR, &topics, *factor);
                 let shrinks = step.stage == Stage::FewerReplicas;
-                let done = replicate(admin, &request, shrinks, &mut progress).await;
+                let done = factor::set(admin, &topics, *factor, shrinks, &mut progress).await;
                 done.map(|()| vec![Ok(()); topics.len()])
             }
             Action::Schema(change) => Ok(vec![
@@ -210,94 +183,4 @@ async fn within_quota(
         }
     }
     Ok(results)
-}
-
-/// Waits until every broker responds or is fenced. Until it is fenced, one that has just failed counts
-/// as a leader, whose replica is the one to keep.
-async fn await_settled_brokers(admin: &mut Admin) -> Result<(), AdminError> {
-    let mut connected = BTreeMap::new();
-    let mut first_miss = None;
-    while let Some((id, (host, port))) = find_silent_broker(admin, &mut connected).await? {
-        if first_miss.get_or_insert_with(Instant::now).elapsed() >= FENCED_WITHIN {
-            return Err(AdminError::Usage(format!(
-                "Broker {id} does not respond, so no replica is removed: check {host}:{port}."
-            )));
-        }
-        sleep(POLL).await;
-    }
-    Ok(())
-}
-
-/// Probes all unfenced brokers at once. An earlier response would not show that a broker still runs,
-/// so only its connection is kept, in `connected`: the next probe then takes one round trip.
-async fn find_silent_broker(
-    admin: &mut Admin,
-    connected: &mut BTreeMap<i32, Admin>,
-) -> Result<Option<(i32, Address)>, AdminError> {
-    let brokers = admin.describe_cluster(false).await?.brokers;
-    brokers.iter().for_each(|broker| resolver::prefetch(&broker.host));
-    for broker in brokers.iter().filter(|broker| !connected.contains_key(&broker.broker_id)) {
-        _ = resolver::resolve(&broker.host, 0).await;
-    }
-
-    let mut probes = JoinSet::new();
-    for broker in &brokers {
-        let (id, address) = (broker.broker_id, address(broker)?);
-        let mut client = connected.remove(&id).unwrap_or_else(|| admin.manager());
-        probes.spawn(async move {
-            let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-            let steps = client.steps();
-            let response = Box::pin(client.call_node(&address, &request));
-            let responds = matches!(steps.within(RESPONSE_WITHIN, response).await, Ok(Ok(_)));
-            (id, address, responds.then_some(client))
-        });
-    }
-
-    let mut silent = BTreeMap::new();
-    for (id, address, client) in probes.join_all().await {
-        match client {
-            Some(client) => _ = connected.insert(id, client),
-            None => _ = silent.insert(id, address),
-        }
-    }
-    Ok(silent.pop_first())
-}
-
-async fn replicate(
-    admin: &mut Admin,
-    request: &ManageRequest,
-    shrinks: bool,
-    progress: &mut Progress,
-) -> Result<(), AdminError> {
-    let mut reported = BTreeSet::new();
-    loop {
-        if shrinks {
-            await_settled_brokers(admin).await?;
-        }
-        let started = when_reported(admin, request).await?;
-        if started.moves_left == 0 {
-            return Ok(());
-        }
-        let waiting = "the balancer's moves, which `vltava balance status` shows".to_owned();
-        for why in std::iter::once(waiting)
-            .chain(started.blockers)
-            .filter(|why| reported.insert(why.clone()))
-        {
-            note(&format!("waiting: {why}"));
-        }
-        let (deadline, mut most) = (Instant::now() + REPEAT, 1);
-        while Instant::now() < deadline {
-            progress.show(|| {
-                format!(
-                    "{} partitions do not have {} replicas yet",
-                    started.moves_left, request.node
-                )
-            });
-            sleep(POLL).await;
-            match admin.manage(&ManageRequest::default()).await {
-                Ok(status) if status.moves_left >= most => most = status.moves_left,
-                _ => break,
-            }
-        }
-    }
 }

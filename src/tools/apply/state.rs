@@ -28,6 +28,7 @@ use crate::{
         retention,
         sasl::{Login, Mechanism},
     },
+    config_file::configs_of_any_broker,
     metadata::{acls::Operation, credentials::ScramMechanism},
     net::Credentials,
     output,
@@ -35,7 +36,6 @@ use crate::{
     wire::api::sasl::SaslHandshakeRequest,
     wire::{
         api::{
-            configs::DescribeConfigsResourceResult,
             metadata::{DescribeClusterRequest, MetadataRequest},
             partitions::ListPartitionReassignmentsRequest,
             quotas::DescribeClientQuotasRequest,
@@ -59,7 +59,8 @@ pub(crate) struct Topic {
     pub(crate) configs: Configs,
     /// The values that decide its retention and are not its own.
     pub(super) inherited: Configs,
-    pub(super) min_isr: usize,
+    /// `None` for the default, which follows the factor.
+    pub(super) min_isr: Option<usize>,
     pub(super) may_delete: bool,
 }
 
@@ -111,13 +112,6 @@ fn needs(what: &'static str) -> impl Fn(AdminError) -> AdminError {
         },
         _ => error,
     }
-}
-
-async fn configs_of_any_broker(
-    admin: &mut Admin,
-) -> Result<Vec<DescribeConfigsResourceResult>, AdminError> {
-    let id = admin.describe_cluster(false).await?.controller_id;
-    admin.configs(Kind::Broker, &id.to_string(), false).await
 }
 
 /// Lines for the scopes that this user cannot see whole: ACLs filter the list of topics silently.
@@ -245,7 +239,7 @@ impl State {
                 .map_err(needs("a topic needs DescribeConfigs on it"))?
             {
                 let Some(topic) = self.topics.get_mut(&name) else { continue };
-                topic.min_isr = crate::topics_describe::min_isr(&entries);
+                topic.min_isr = crate::topics_describe::stated_min_isr(&entries);
                 topic.inherited = entries
                     .iter()
                     .filter(|entry| retention::keys().any(|key| key == entry.name))

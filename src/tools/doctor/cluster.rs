@@ -38,13 +38,14 @@ const INTERNAL: [(&str, &str); 3] = [
 ];
 
 /// Goes in by all `endpoints`, and queries the cluster behind the first one that is for clients,
-/// preferring one where ACLs denied nothing.
+/// preferring one where ACLs denied nothing. For `connection`, see [`run_checks`].
 ///
 /// # Errors
 /// One line: the client's file cannot be read.
 pub(super) fn examine(
     endpoints: &[ClientEndpoint],
     file: Option<&Path>,
+    connection: &[String],
     out: &mut Vec<Finding>,
     bundle: Option<&mut super::bundle::Bundle>,
 ) -> Result<(), String> {
@@ -60,7 +61,7 @@ pub(super) fn examine(
                 if let Some(bundle) = bundle {
                     Box::pin(bundle.add_cluster(&session.client)).await;
                 }
-                Box::pin(run_checks(&mut session.client, Depth::Full, out)).await
+                Box::pin(run_checks(&mut session.client, Depth::Full, connection, out)).await
             }
             None if !endpoints.iter().any(ClientEndpoint::is_for_clients) => {
                 let why = "this node is no broker; add --bootstrap-server";
@@ -79,13 +80,15 @@ pub(super) fn examine(
     query.map_err(|e| e.to_string())
 }
 
-/// Runs every check. One that fails is recorded, and the others go on.
+/// Runs every check. One that fails is recorded, and the others go on. An advised command gets the
+/// options in `connection`.
 ///
 /// # Errors
 /// The brokers cannot be listed.
 pub(super) async fn run_checks(
     client: &mut Admin,
     depth: Depth,
+    connection: &[String],
     out: &mut Vec<Finding>,
 ) -> Result<(), AdminError> {
     let all = client.describe_cluster(true).await?.brokers;
@@ -142,6 +145,7 @@ pub(super) async fn run_checks(
     for (name, topic) in &found {
         examine_topic(name, topic, configs.get(name).map(Vec::as_slice), &running, out);
     }
+    out.extend(super::replicas::find_unreplicated(&found, all.len(), connection));
     out.extend(Box::pin(super::log_ends::examine(client, &responding, &found)).await);
     Ok(())
 }
@@ -215,6 +219,7 @@ async fn examine_controllers(
     let status = client.manager().manage(&ManageRequest::default()).await;
     if let Some(status) = Check::of("disk space").conclude(status, out) {
         out.extend(super::space::examine(&status));
+        out.extend(super::replicas::find_stunted(&status));
     }
     true
 }
@@ -248,12 +253,15 @@ fn examine_topic(
         return;
     };
 
-    if let Some(min_isr) = configs.map(topics_describe::min_isr).filter(|min| copies < *min) {
+    if let Some(min_isr) =
+        configs.and_then(topics_describe::stated_min_isr).filter(|min| copies < *min)
+    {
         let what = format!(
             "topic {name} acknowledges acks=all with too few replicas: it has replication factor \
              {copies} and min.insync.replicas={min_isr}"
         );
-        let fix = "increase its replication factor, or lower its min.insync.replicas";
+        let fix =
+            "raise --replication-factor or lower min.insync.replicas, with vltava topic alter";
         out.push(Finding::new(what, fix));
     }
 

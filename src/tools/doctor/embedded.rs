@@ -29,7 +29,7 @@ async fn examine(mut client: Admin) -> Diagnosis {
 
     let checks = async {
         topics = topic::names(&mut client).await?;
-        cluster::run_checks(&mut client, Depth::Routine, &mut findings).await?;
+        cluster::run_checks(&mut client, Depth::Routine, &[], &mut findings).await?;
         Ok::<_, AdminError>(())
     };
     let (checked, lag) = tokio::join!(

@@ -12,6 +12,7 @@ mod mirror;
 mod node;
 mod outcome;
 mod policies;
+mod replicas;
 mod reports;
 mod space;
 mod tier;
@@ -79,13 +80,12 @@ pub fn run(arguments: Arguments, preflight: fn(&ServerConfig) -> Vec<String>) ->
         bundle.iter_mut().for_each(|bundle| bundle.add_node(&config));
         endpoints.extend(listeners::ClientEndpoint::all_of(&config));
     }
+    let client_file = arguments.command_config.as_deref();
+    let connection =
+        replicas::connection_options(arguments.bootstrap_server.as_deref(), client_file);
     endpoints.extend(arguments.bootstrap_server.map(listeners::ClientEndpoint::clients));
-    let query = cluster::examine(
-        &endpoints,
-        arguments.command_config.as_deref(),
-        &mut findings,
-        bundle.as_mut(),
-    );
+    let query =
+        cluster::examine(&endpoints, client_file, &connection, &mut findings, bundle.as_mut());
     if let Err(e) = &query {
         findings.push(Finding::failed("the cluster", e));
     }

@@ -54,7 +54,7 @@ pub(super) fn examine(config: &ServerConfig) -> Vec<Finding> {
 fn contradictions(layers: &Layers) -> Vec<Finding> {
     let number = |key: &str| layers.get::<i64>(key);
     // The first must not be larger than the second.
-    let pairs = [
+    let replica_counts = [
         (
             "min.insync.replicas",
             "default.replication.factor",
@@ -70,9 +70,15 @@ fn contradictions(layers: &Layers) -> Vec<Finding> {
             "share.coordinator.state.topic.replication.factor",
             "share groups cannot persist their state",
         ),
-        ("message.max.bytes", "socket.request.max.bytes", "the largest batches are rejected"),
     ];
-    let broken = pairs.into_iter().filter(|(small, large, _)| number(small) > number(large));
+    let sizes =
+        ("message.max.bytes", "socket.request.max.bytes", "the largest batches are rejected");
+
+    // The default of a replica count follows the cluster, so it contradicts nothing.
+    let is_given = |key: &str| layers.given(key).is_some();
+    let given =
+        replica_counts.into_iter().filter(|(small, large, _)| is_given(small) && is_given(large));
+    let broken = given.chain([sizes]).filter(|(small, large, _)| number(small) > number(large));
     let finding = |(small, large, so): (&str, &str, &str)| {
         Finding::new(
             format!("{small}={} is greater than {large}={}: {so}", number(small), number(large)),
@@ -95,7 +101,11 @@ mod tests {
     #[test]
     fn keys_that_do_not_go_together_are_named_with_their_values() {
         assert_eq!(found("num.partitions=3"), []);
-        let one = found("min.insync.replicas=2");
+        assert_eq!(found("min.insync.replicas=2"), []);
+        assert_eq!(found("transaction.state.log.replication.factor=1"), []);
+        assert_eq!(found("message.max.bytes=2000000000").len(), 1);
+
+        let one = found("min.insync.replicas=2\ndefault.replication.factor=1");
         assert_eq!(one.len(), 1);
         let want = "min.insync.replicas=2 is greater than default.replication.factor=1: ";
         assert!(one[0].what.starts_with(want), "{}", one[0].what);

@@ -31,6 +31,8 @@ const ALL_CLEAR: &str = "nothing is wrong";
 pub(super) enum Kind {
     /// Worth knowing, and nothing wrong.
     Note,
+    /// A note on topics with a single replica, with its fix. It qualifies the all-clear.
+    Unreplicated(String),
     /// With its fix.
     Problem(String),
     /// A check that should have run, and did not.
@@ -55,6 +57,10 @@ impl Finding {
         Self { what: what.into(), kind: Kind::Note }
     }
 
+    pub(super) const fn unreplicated(what: String, fix: String) -> Self {
+        Self { what, kind: Kind::Unreplicated(fix) }
+    }
+
     pub(super) fn failed(subject: impl Display, why: impl Display) -> Self {
         Self { what: format!("not checked: {subject}: {why}"), kind: Kind::Failed }
     }
@@ -67,7 +73,7 @@ impl Finding {
         match self.kind {
             Kind::Failed => Some(Gap::Other(self.what.clone())),
             Kind::OutOfReach => Some(Gap::OutOfReach(self.what.clone())),
-            Kind::Note | Kind::Problem(_) => None,
+            Kind::Note | Kind::Unreplicated(_) | Kind::Problem(_) => None,
         }
     }
 
@@ -138,6 +144,10 @@ pub(super) fn summarize(findings: &[Finding]) -> Diagnosis {
     for Finding { what, kind } in findings {
         let lines = match kind {
             Kind::Note => &mut diagnosis.notes,
+            Kind::Unreplicated(fix) => {
+                let problem = Problem { findings: Vec::new(), fix: fix.clone() };
+                &mut diagnosis.unreplicated.get_or_insert(problem).findings
+            }
             Kind::Failed | Kind::OutOfReach => &mut diagnosis.unchecked,
             Kind::Problem(fix) => {
                 let at = *positions.entry(fix).or_insert_with(|| {
@@ -153,10 +163,13 @@ pub(super) fn summarize(findings: &[Finding]) -> Diagnosis {
 }
 
 pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
-    let Diagnosis { problems, unchecked, notes, .. } = summarize(findings);
+    let Diagnosis { problems, unchecked, notes, unreplicated, .. } = summarize(findings);
     let mut text = String::new();
     for note in notes {
         _ = writeln!(text, "note: {note}");
+    }
+    if let Some(Problem { findings, fix }) = &unreplicated {
+        _ = writeln!(text, "note: {}\n  fix: {fix}", findings.join("\n"));
     }
     for Problem { findings, fix } in &problems {
         _ = writeln!(text, "{}\n  fix: {fix}", findings.join("\n"));
@@ -166,12 +179,15 @@ pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
     }
 
     let summary = match (problems.is_empty(), unchecked.is_empty()) {
+        (true, true) if unreplicated.is_some() => {
+            format!("{ALL_CLEAR}, but one lost disk would destroy the topics above\n")
+        }
         (true, true) => format!("{ALL_CLEAR}\n"),
         (true, false) => "incomplete: the checks that ran found no problem\n".to_owned(),
         (false, _) => String::new(),
     };
     let is_success = findings.iter().all(|finding| match finding.kind {
-        Kind::Note => true,
+        Kind::Note | Kind::Unreplicated(_) => true,
         Kind::OutOfReach => !is_strict,
         Kind::Problem(_) | Kind::Failed => false,
     });
@@ -181,7 +197,7 @@ pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
 pub(super) fn to_json(findings: &[Finding], verdict: &Verdict) -> Value {
     let result = if findings.iter().any(Finding::is_problem) {
         "problems"
-    } else if findings.iter().all(|finding| finding.kind == Kind::Note) {
+    } else if findings.iter().all(|finding| finding.to_gap().is_none()) {
         "healthy"
     } else {
         "incomplete"
@@ -190,6 +206,7 @@ pub(super) fn to_json(findings: &[Finding], verdict: &Verdict) -> Value {
     let objects = findings.iter().map(|Finding { what, kind }| {
         let (kind, fix) = match kind {
             Kind::Note => ("note", None),
+            Kind::Unreplicated(fix) => ("note", Some(fix)),
             Kind::Problem(fix) => ("problem", Some(fix)),
             Kind::Failed => ("checkFailed", None),
             Kind::OutOfReach => ("outOfReach", None),

@@ -3,6 +3,7 @@
 
 pub mod balance;
 pub mod decommission;
+pub(crate) mod factor;
 pub(super) mod report;
 mod restored;
 pub mod undelete;

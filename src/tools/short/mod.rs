@@ -6,6 +6,7 @@
 //! are.
 
 pub mod acl;
+mod alteration;
 pub mod group;
 pub mod topic;
 pub mod user;
@@ -122,10 +123,18 @@ async fn spare_nodes(admin: &mut Admin, changes: &[Change], tool: &str) -> Resul
 
 /// Makes `changes` in order, once the cluster has validated all that it can.
 async fn apply(admin: &mut Admin, changes: &[Change]) -> Result<(), AdminError> {
+    validate(admin, changes).await?;
+    make(admin, changes).await
+}
+
+async fn validate(admin: &mut Admin, changes: &[Change]) -> Result<(), AdminError> {
     for change in changes {
         admin.change_all(&[change], true).await?.into_iter().collect::<Result<(), _>>()?;
     }
+    Ok(())
+}
 
+async fn make(admin: &mut Admin, changes: &[Change]) -> Result<(), AdminError> {
     for (done, change) in changes.iter().enumerate() {
         admin.change(change).await.inspect_err(|_| {
             if done > 0 {

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::{ArgGroup, Parser, Subcommand, value_parser};
 
-use super::{Connection, apply, merge, missing, parse_setting};
+use super::{Connection, alteration::Alteration, merge, missing, parse_setting};
 use crate::{
-    admin::{self, Admin, AdminError, changes::Change, configs::Kind},
+    admin::{self, Admin, AdminError, changes::Change},
     args,
     base::ErrorCode,
     output::print,
@@ -59,15 +59,20 @@ enum Verb {
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Change a topic's configs, or add partitions.
+    /// Change the configs or the replication factor of topics, or add partitions.
     #[command(group(ArgGroup::new("changes").required(true).multiple(true)))]
     Alter {
-        /// The topic's name.
-        topic: String,
+        /// The names of the topics.
+        #[arg(required = true)]
+        topic: Vec<String>,
         /// The new total of partitions. Keys then map to other partitions.
         #[arg(long, short, value_name = "N", group = "changes")]
         #[arg(value_parser = value_parser!(i32).range(1..))]
         partitions: Option<i32>,
+        /// The new number of replicas of each partition. Waits until they are copied.
+        #[arg(long, short, value_name = "N", group = "changes")]
+        #[arg(value_parser = value_parser!(i16).range(1..))]
+        replication_factor: Option<i16>,
         /// A config, such as retention.ms=7d or retention.bytes=10GiB. Can be repeated.
         #[arg(long, short, value_name = "KEY=VALUE", group = "changes")]
         #[arg(value_parser = parse_setting)]
@@ -118,10 +123,14 @@ fn execute(Arguments { verb, connection }: Arguments) -> Result<ExitCode, AdminE
                 .flag("if-not-exists", if_not_exists);
             Ok(line.run(topics::run))
         }
-        Verb::Alter { topic, partitions, config, delete_config } => {
+        Verb::Alter { topic, partitions, replication_factor, config, delete_config } => {
+            let names: BTreeSet<_> = topic.iter().map(String::as_str).collect();
             let configs = merge(&config, &delete_config)?;
-            admin::run(alter(&mut connection.admin()?, &topic, partitions, configs))?;
-            Ok(print(&format!("Altered topic {topic}.\n")))
+            let wanted = Alteration { partitions, factor: replication_factor, configs };
+            admin::run(wanted.make(&mut connection.admin()?, &names))?;
+
+            let lines = names.iter().map(|name| format!("Altered topic {name}.\n"));
+            Ok(print(&lines.collect::<String>()))
         }
         Verb::Delete { topic } => {
             admin::run(delete(&mut connection.admin()?, &topic))?;
@@ -135,7 +144,10 @@ pub(crate) async fn names(admin: &mut Admin) -> Result<Vec<String>, AdminError> 
     Ok(topics::by_name(admin.metadata(None).await?.topics).into_keys().collect())
 }
 
-async fn find(admin: &mut Admin, name: &str) -> Result<MetadataResponseTopic, AdminError> {
+pub(super) async fn find(
+    admin: &mut Admin,
+    name: &str,
+) -> Result<MetadataResponseTopic, AdminError> {
     let found = admin.metadata(Some(&BTreeSet::from([name]))).await?.topics.pop();
     let is_absent = |topic: &MetadataResponseTopic| {
         [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopicException]
@@ -146,29 +158,6 @@ async fn find(admin: &mut Admin, name: &str) -> Result<MetadataResponseTopic, Ad
         Some(topic) => AdminError::check(topic.error_code, None).map(|()| topic),
         None => Err(missing("Topic", name, names(admin).await?.iter().map(String::as_str))),
     }
-}
-
-async fn alter(
-    admin: &mut Admin,
-    name: &str,
-    partitions: Option<i32>,
-    configs: Vec<(String, Option<String>)>,
-) -> Result<(), AdminError> {
-    let present = find(admin, name).await?.partitions.len();
-
-    let mut changes = Vec::new();
-    if !configs.is_empty() {
-        changes.push(Change::Configs {
-            kind: Kind::Topic,
-            name: name.to_owned(),
-            changes: configs,
-        });
-    }
-    // Last, because it cannot be undone.
-    if let Some(count) = partitions.filter(|count| usize::try_from(*count) != Ok(present)) {
-        changes.push(Change::AddPartitions { name: name.to_owned(), count });
-    }
-    apply(admin, &changes).await
 }
 
 async fn delete(admin: &mut Admin, name: &str) -> Result<(), AdminError> {

@@ -456,7 +456,8 @@ impl Planner<'_> {
             .get(MIN_ISR)
             .or_else(|| self.files.configs.get(MIN_ISR).map(|at| &at.value))
             .and_then(|text| text.parse().ok())
-            .unwrap_or(old.min_isr);
+            .or(old.min_isr)
+            .unwrap_or(1);
         if !self.cluster.is_vltava {
             self.plan.errors.push(format!(
                 "{place}: {name} has {}, \
