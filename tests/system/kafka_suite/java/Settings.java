@@ -62,6 +62,25 @@ final class Settings {
                 values.putIfAbsent("share.coordinator.state.topic." + key, "1");
             }
         }
+        setKafkasDefaults();
+    }
+
+    /** The tests expect these values, where Vltava's own defaults are safer. */
+    private void setKafkasDefaults() {
+        values.putIfAbsent("min.insync.replicas", "1");
+        // A broker's own factor would override the controller's for the topics that it creates.
+        if (!node.isBroker || node.isCombined) {
+            values.putIfAbsent("default.replication.factor", "1");
+            values.putIfAbsent("vltava.topic.undelete.ms", "0");
+        }
+        if (!node.isBroker) return;
+
+        values.putIfAbsent("offsets.retention.minutes", "10080");
+        values.putIfAbsent("offsets.topic.replication.factor", "3");
+        for (String topic : List.of("transaction.state.log", "share.coordinator.state.topic")) {
+            values.putIfAbsent(topic + ".replication.factor", "3");
+            values.putIfAbsent(topic + ".min.isr", "2");
+        }
     }
 
     private static String format(Object value) {
