@@ -510,6 +510,7 @@ async fn offsets_of_a_quiet_group_are_retained_from_when_it_became_empty() {
         let clock = Arc::new(SimClock::new(0));
         let settings = Settings {
             offsets_retention_ms: 7 * DAY_MS,
+            keeps_usable_offsets: false,
             retention_check_interval_ms: 10,
             ..Settings::default()
         };
@@ -538,6 +539,44 @@ async fn offsets_of_a_quiet_group_are_retained_from_when_it_became_empty() {
         assert_eq!(offset_on_day(38).await, 5);
         coordinators.metadata_changed(&image(), &ChangedTopics::default());
         assert_eq!(offset_on_day(38).await, -1);
+        coordinators.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_keeps_its_offset_while_the_record_is_in_the_log() {
+    const DAY_MS: i64 = 86_400_000;
+    // The group's kind, the log start on day 40, and the first day without the offset.
+    let kinds = [None, Some(false), Some(true)];
+    let ends = [(Some(6), 40), (Some(5), 365), (None, 365)];
+    for (streams, (start, last_day)) in kinds.into_iter().flat_map(|k| ends.map(|end| (k, end))) {
+        let clock = Arc::new(SimClock::new(0));
+        let settings = Settings { retention_check_interval_ms: 10, ..Settings::default() };
+        let coordinators =
+            Coordinators::start(MemoryLog::new(), clock.clone(), Arc::new(OsEntropy), settings);
+        coordinators.metadata_changed(&image(), &ChangedTopics::default());
+        let offset_on_day = async |day: i64| {
+            clock.set_wall_ms(day * DAY_MS);
+            clock.advance_ms(10);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            fetch(&coordinators, 8).await.0
+        };
+        elect(&coordinators, 1).await;
+        commit(&coordinators, 5, 8).await;
+        if let Some(streams) = streams {
+            assert_eq!(heartbeat(&coordinators, streams, 0).await, ErrorCode::None);
+            assert_eq!(heartbeat(&coordinators, streams, -1).await, ErrorCode::None);
+        }
+
+        assert_eq!(offset_on_day(6).await, 5);
+        assert!(coordinators.wanted_log_starts().is_empty(), "no leader is queried yet");
+        assert_eq!(offset_on_day(39).await, 5, "unknown is not gone");
+        let wanted = coordinators.wanted_log_starts().into_iter();
+        coordinators.set_log_starts(&wanted.filter_map(|name| Some((name, start?))).collect());
+        for day in [40, 364, 365] {
+            let expected = if day < last_day { 5 } else { -1 };
+            assert_eq!(offset_on_day(day).await, expected, "{streams:?} {start:?} on day {day}");
+        }
         coordinators.stop();
     }
 }

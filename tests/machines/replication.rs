@@ -327,11 +327,34 @@ fn a_deletion_is_over_when_every_live_replica_has_followed() {
     assert_eq!(wait.try_recv(), Ok(None));
     alive(&mut w, &[1, 2]);
     w.part(1).advance(now.mono);
+    assert_eq!(wait.try_recv(), Ok(None), "3 is still in the ISR");
+    w.elect(1, &[1, 2], &[1]);
     assert_eq!(wait.try_recv(), Ok(Some(Ok(10))));
 
     let mut wait = w.part(1).await_deleted(11).unwrap();
     w.elect(2, &[1, 2], &[1]);
     assert_eq!(wait.try_recv(), Ok(Some(Err(ErrorCode::NotLeaderOrFollower))));
+}
+
+#[test]
+fn a_deletion_waits_for_offline_replicas_while_they_are_eligible() {
+    let mut w = World::new(&[1, 2, 3], 2, false);
+    w.produce(1, 10).unwrap();
+    w.catch_up(2, 1);
+    w.catch_up(3, 1);
+    w.part(1).brokers().set_alive([NodeId(1)].into());
+    w.elect(1, &[1], &[1, 2]);
+    let now = w.now;
+    assert_eq!(w.part(1).delete_records(4, now), Ok(4));
+    let mut wait = w.part(1).await_deleted(4).expect("2 and 3 could be elected");
+
+    for _ in 0..2 {
+        w.fetch(2, 1).unwrap();
+    }
+    assert_eq!(wait.try_recv(), Ok(None));
+    let proposal = w.proposal(1).unwrap();
+    w.commit(1, &proposal);
+    assert_eq!(wait.try_recv(), Ok(Some(Ok(4))), "with two in sync, 3 is no longer eligible");
 }
 
 #[test]

@@ -11,7 +11,9 @@ use rdkafka::{
     consumer::{BaseConsumer, CommitMode, Consumer as _},
 };
 use vltava_app::{
-    base::ErrorCode,
+    base::{ErrorCode, Uuid},
+    coordinator::group::records::{OffsetAndMetadata, Record},
+    testing::batches::Batch,
     wire::{
         api::{
             group_offsets::{
@@ -19,6 +21,7 @@ use vltava_app::{
                 OffsetCommitResponse,
             },
             groups::{JoinGroupRequest, JoinGroupRequestProtocol, SyncGroupRequest},
+            offsets::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic},
             topics::DeleteTopicsRequest,
         },
         codec::to_bytes,
@@ -26,7 +29,10 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{Cluster, Node, Roles, WAIT_TIMEOUT, eventually, requests};
+use crate::{
+    harness::{Cluster, Node, Roles, WAIT_TIMEOUT, eventually, requests},
+    tiered::now_ms,
+};
 
 fn consumer(node: &Node) -> BaseConsumer {
     node.client().set("group.id", "g").set("enable.auto.commit", "false").create().unwrap()
@@ -149,4 +155,53 @@ fn a_client_id_and_commit_metadata_in_latin_1_are_served() {
     let found = consumer(&node).committed_offsets(at("t", 0), WAIT_TIMEOUT).unwrap();
     assert_eq!(found.elements()[0].offset(), Offset::Offset(7));
     assert_eq!(found.elements()[0].metadata(), "M\u{fffd}ller");
+}
+
+/// Writes a commit of eight days ago into the coordinator's log, for its next load.
+fn commit_last_week(coordinator: &Node, topic: &str, offset: i64) {
+    let value = Some(OffsetAndMetadata {
+        offset,
+        leader_epoch: -1,
+        metadata: "".into(),
+        commit_ms: now_ms() - 8 * 86_400_000,
+        expire_ms: None,
+        topic_id: Uuid::ZERO,
+    });
+    let record = Record::Offset { group: "g".into(), topic: topic.into(), partition: 0, value };
+    let (key, value) = record.encode().unwrap();
+    let (key, values) = (Some(key[..].to_owned()), vec![value.unwrap()[..].to_owned()]);
+    let batch = Batch { key, values, timestamp: now_ms(), ..Batch::default() };
+
+    let request = requests::produce("__consumer_offsets", &batch, None);
+    let mut stream = TcpStream::connect(coordinator.address()).unwrap();
+    stream.write_all(&encode_request(0, Some("__admin_client"), &request, 9).unwrap()).unwrap();
+    stream.read_exact(&mut [0; 4]).unwrap();
+}
+
+#[test]
+fn an_idle_group_keeps_its_offset_while_another_broker_has_the_record() {
+    let often = "offsets.retention.check.interval.ms=100\n";
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], often);
+    let node = cluster.node(1);
+    node.make(&requests::place("__consumer_offsets", &[&[2]]));
+    for topic in ["unread", "deleted"] {
+        node.make(&requests::place(topic, &[&[1]]));
+        consumer(node).commit(&at(topic, 0), CommitMode::Sync).unwrap();
+        node.call(&requests::produce(topic, &Batch::of(10, 10, now_ms()), None), 9);
+        commit_last_week(cluster.node(2), topic, 4);
+    }
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 5 }];
+    let topics = vec![DeleteRecordsTopic { name: "deleted".to_owned(), partitions }];
+    node.call(&DeleteRecordsRequest { topics, timeout_ms: 30_000 }, 2);
+
+    cluster.node_mut(2).stop();
+    cluster.node_mut(2).restart();
+    eventually("one expires", || committed(cluster.node(1), "deleted") == Offset::Invalid);
+    assert_eq!(committed(cluster.node(1), "unread"), Offset::Offset(4));
+
+    let explicit = cluster.settings(&format!("{often}offsets.retention.minutes=10080\n"));
+    cluster.node_mut(2).stop();
+    cluster.node(2).configure(&explicit);
+    cluster.node_mut(2).restart();
+    eventually("the key applies", || committed(cluster.node(1), "unread") == Offset::Invalid);
 }

@@ -39,6 +39,7 @@ pub struct Oracle {
     pub acked_total: usize,
     /// Up to where record deletion was requested.
     pub deleted: BTreeMap<Key, Offset>,
+    pub deletions: crate::invariants::kept::Deletions,
     /// Who led under which epoch.
     pub leaders: BTreeMap<(Key, i32), NodeId>,
     pub recoveries: Recoveries,
@@ -130,6 +131,7 @@ impl World {
         }
         for (key, slot, seen) in serving {
             self.check_new_leader(b, key, &slot, seen);
+            self.check_deletions(b, key, seen);
         }
         for observation in sights {
             self.check_kept(b, &observation);

@@ -93,6 +93,30 @@ fn unclean_recovery_elects_the_most_complete_log() {
 }
 
 #[test]
+fn the_winner_first_deletes_what_the_last_leader_has_deleted() {
+    let from = |start, end| pb::LogPosition { log_start: Some(start), ..upto(end) };
+    let mut w = crashed(true, &[1, 2, 3]);
+    w.report_log(1, from(5, 7));
+    w.report_log(2, from(6, 8));
+    w.report_log(3, from(0, 9));
+    assert_eq!(w.leader(), -1);
+
+    let mut wanted = |broker| w.beat(broker).wanted_starts.first().map(|s| s.log_start);
+    assert_eq!([wanted(1), wanted(2), wanted(3)], [None, None, Some(5)]);
+    w.report_log(3, from(5, 9));
+    assert_eq!(w.leader(), 3);
+}
+
+#[test]
+fn a_winner_that_reports_no_log_start_is_not_waited_for() {
+    let mut w = crashed(true, &[1, 2, 3]);
+    w.report_log(1, pb::LogPosition { log_start: Some(5), ..upto(7) });
+    w.report_log(2, upto(8));
+    w.report_log(3, upto(9));
+    assert_eq!(w.leader(), 3);
+}
+
+#[test]
 fn the_wait_for_missing_replicas_is_bounded() {
     let mut w = crashed(true, &[1]);
     w.report_log(1, upto(9));

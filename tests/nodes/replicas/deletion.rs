@@ -1,6 +1,10 @@
-//! DeleteRecords completes when the records are gone on every live replica.
+//! DeleteRecords completes when the records are gone on every live or eligible replica, and no
+//! election brings them back.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs::File,
+    time::{Duration, Instant},
+};
 
 use vltava_app::{
     base::ErrorCode,
@@ -54,7 +58,7 @@ fn deleted_records_are_gone_everywhere_when_the_answer_comes() {
     cluster.node(3).thaw();
     assert_eq!(delete(leader, -1, 60_000), (ErrorCode::None, 100));
 
-    // What is no longer alive is not waited for.
+    // What is neither alive nor eligible is not waited for.
     cluster.node(2).produce("t", 10, 10);
     cluster.node_mut(3).kill();
     eventually("broker 3 is fenced", || {
@@ -78,4 +82,48 @@ fn a_new_replica_fetches_from_the_log_start_without_waiting_for_a_long_poll() {
     leader.reassign("t", &[2, 3]);
 
     eventually("it is in sync", || leader.partition("t", 0).unwrap().isr_nodes.len() == 2);
+}
+
+#[test]
+fn a_deletion_does_not_succeed_while_an_eligible_replica_is_offline() {
+    let mut cluster = Cluster::with_brokers(3, "");
+    cluster.node(2).place("t", &[&[2, 3, 4]]);
+    cluster.node(2).produce("t", 100, 10);
+    cluster.node_mut(4).stop();
+    assert_eq!(delete(cluster.node(2), 50, 30_000), (ErrorCode::None, 50), "two are in sync");
+
+    cluster.node_mut(3).stop();
+    assert_eq!(delete(cluster.node(2), 100, 1000).0, ErrorCode::RequestTimedOut);
+    cluster.node_mut(3).restart();
+    assert_eq!(delete(cluster.node(2), 100, 60_000), (ErrorCode::None, 100));
+
+    cluster.node_mut(2).stop();
+    let node = cluster.node(3);
+    eventually("broker 3 leads", || node.partition("t", 0).is_some_and(|p| p.leader_id == 3));
+    assert_eq!(log_start(node), 100);
+}
+
+#[test]
+fn a_replica_that_missed_a_deletion_applies_it_before_it_wins_an_unclean_recovery() {
+    let mut cluster = Cluster::with_brokers(2, "log.dirs=DIR/a\n");
+    cluster.node(2).place("t", &[&[2, 3]]);
+    (0..2).for_each(|_| cluster.node(2).produce("t", 50, 10));
+    cluster.node_mut(3).stop();
+    assert_eq!(delete(cluster.node(2), 40, 30_000), (ErrorCode::None, 40));
+
+    // The leader crashes and loses its last batch. The clean stop writes the segment out.
+    let leader = cluster.node_mut(2);
+    leader.stop();
+    leader.restart();
+    eventually("it leads", || leader.partition("t", 0).is_some_and(|p| p.leader_id == 2));
+    leader.kill();
+    let path = leader.dir.join("a/t-0/00000000000000000000.log");
+    let segment = File::options().write(true).open(path).unwrap();
+    segment.set_len(segment.metadata().unwrap().len() - 1).unwrap();
+
+    cluster.node_mut(3).restart();
+    cluster.node_mut(2).restart();
+    let node = cluster.node(3);
+    eventually("broker 3 leads", || node.partition("t", 0).is_some_and(|p| p.leader_id == 3));
+    assert_eq!(log_start(node), 40);
 }

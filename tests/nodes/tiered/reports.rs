@@ -212,17 +212,31 @@ fn kafka_20609_a_copied_segment_with_a_timestamp_in_the_future_leaves_the_disk()
 }
 
 #[test]
+fn old_timestamps_do_not_make_fresh_records_expire_in_either_tier() {
+    let (cluster, _bucket) = start(1, "");
+    let node = cluster.node(1);
+    create(node, &[]);
+    write_at(node, 0, 0..200, now_ms() - 8 * 86_400_000);
+    await_offset(node, LOCAL, 2 * SEGMENT);
+    sleep(Duration::from_millis(500));
+    assert_eq!(offset(node, EARLIEST), 0);
+    assert_reads(&cluster, 0..200);
+
+    assert_eq!(alter(node, &[("retention.ms", "1000")]), None);
+    await_offset(node, EARLIEST, 200);
+}
+
+#[test]
 fn kafka_19952_expired_files_go_while_the_bucket_is_down_and_the_lag_is_shown() {
     let (cluster, bucket) = start(1, "");
     let node = cluster.node(1);
-    create(node, &[("retention.ms", "3600000")]);
-    write_at(node, 0, 0..100, now_ms() - 600_000);
+    create(node, &[]);
+    write(node, 0..100);
     await_offset(node, LOCAL, SEGMENT);
     bucket.unmount();
-    write_at(node, 0, 100..180, now_ms() - 600_000);
-    write(node, 180..300);
+    write(node, 100..300);
     eventually("the lag is shown", || metric(node, "remotecopylagsegments") == 2.0);
-    assert_eq!(alter(node, &[("retention.ms", "300000")]), None);
+    assert_eq!(alter(node, &[("retention.bytes", &(12 * BATCH_BYTES).to_string())]), None);
     eventually("the expired file is gone", || segments(node) == [180, 270]);
     assert_reads(&cluster, 180..300);
     bucket.mount();

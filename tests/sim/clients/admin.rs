@@ -148,6 +148,10 @@ impl World {
         }
         let to = start + i64::try_from(self.rng.below((end - start) as usize)).unwrap() + 1;
         let done = partition.delete_records(to, now);
+        if done.is_ok() {
+            let response = partition.await_deleted(to);
+            self.oracle.deletions.entry((topic.id, n)).or_default().push((to, response));
+        }
         drop(partition);
         self.note(format_args!("broker {b} {} deletes up to {to}: {done:?}", slot.id()));
         let deleted = self.oracle.deleted.entry((topic.id, n)).or_default();

@@ -8,7 +8,7 @@ mod enough;
 mod equal;
 mod high_watermark;
 mod isr_has_it;
-mod kept;
+pub mod kept;
 mod leader_epoch;
 mod lease;
 mod metadata;

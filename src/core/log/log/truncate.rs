@@ -413,6 +413,20 @@ mod tests {
     }
 
     #[test]
+    fn a_power_cut_brings_no_deleted_record_back() {
+        let fs = sim(1);
+        let mut log = filled(&fs, &small());
+        log.flush(at(0)).unwrap();
+        log.delete_below(5, Reason::DeleteRecords, at(0)).unwrap();
+
+        for _ in 0..20 {
+            let recovery = Recovery::Unclean { recovery_point: 0 };
+            let log = open(&dir(&fs.crash()), &small(), recovery).unwrap();
+            assert_eq!(log.log_start_offset(), 5);
+        }
+    }
+
+    #[test]
     fn records_are_deleted_by_raising_the_start() {
         let fs = sim(1);
         let mut log = filled(&fs, &small());
