@@ -1,5 +1,4 @@
 //! Where this binary is installed, and where that installation keeps data.
-#![expect(clippy::disallowed_methods, reason = "this is the file system")]
 
 use std::{
     env, fs,
