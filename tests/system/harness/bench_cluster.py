@@ -14,7 +14,7 @@ from .node import ROOT, binary, cpu_seconds, free_ports, resident_mib, until
 
 HOST = "127.0.0.1"
 SETTINGS = {"log.segment.delete.delay.ms": "1000", "min.insync.replicas": "2",
-            "default.replication.factor": "3", "offsets.topic.replication.factor": "3"}
+            "default.replication.factor": "3", "offsets.topic.replication.factor": "3", "vltava.topic.undelete.ms": "0"}
 
 
 class Three:
