@@ -109,6 +109,9 @@ class Deployment:
                 self._configure_broker(node)
             if layout.secured:
                 self.configure(node, AUTHORIZER | {"delegation.token.secret.key": PASSWORD})
+            if layout.secured and has_namespaces:
+                # The nodes do not authenticate, and the voters name only the controllers' hosts.
+                self.configure(node, {"vltava.controller.allowed.hosts": ",".join(broker.host for broker in self.brokers())})
             if self.names:
                 self.configure(node, {"controller.quorum.voters": self.names.voters})
             if layout.synced:
