@@ -49,7 +49,7 @@ fn settings(min_isr: usize, durable: bool) -> Arc<PartitionSettings> {
             record_bytes_max: usize::MAX,
         },
         log: Arc::new(LogConfig { flush_messages, ..LogConfig::default() }),
-        min_insync_replicas: min_isr,
+        min_insync_replicas: Some(min_isr),
         lag_max: Duration::from_secs(30),
         followers_serve: false,
         writers: Writers::Clients,

@@ -57,6 +57,24 @@ impl Fleet {
         Self { w, disks, sizes, copied: 0, bytes_per_second: 0, internal_topics }
     }
 
+    /// Broker 1 with the partitions of `t`, which has the default replication factor.
+    pub(crate) fn with_defaults(partitions: i32) -> Self {
+        let mut w = World::with_empty_files(&[]);
+        w.reads_back = true;
+        let (sizes, disks) = (vec![MIB / 2; partitions as usize], BTreeMap::new());
+        let mut fleet =
+            Self { w, disks, sizes, copied: 0, bytes_per_second: 0, internal_topics: Vec::new() };
+        fleet.join(1);
+        fleet.w.create_default("t", partitions);
+        (0..partitions).for_each(|partition| fleet.w.assign_dir("t", partition, 1, dir(1, 1)));
+        fleet
+    }
+
+    pub(crate) fn join(&mut self, broker: i32) {
+        self.w.start(broker);
+        self.disks.insert(broker, Disk { total: 1 << 40, other: 0 });
+    }
+
     fn report(&mut self, broker: i32, disk: Disk) {
         let topic = self.w.image().topics().by_name("t");
         let all = topic.iter().flat_map(|t| t.iter().map(|(number, p)| (t.id, number, p)));

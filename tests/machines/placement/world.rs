@@ -63,6 +63,12 @@ pub(crate) struct World {
     pub(crate) entries: Vec<usize>,
     /// Whether the leaders of `t` read back at once when a move is reverted, while time passes.
     pub(crate) reads_back: bool,
+    /// The controller's file sets no replication factor and no minimum.
+    has_empty_file: bool,
+    /// The lines of each broker's file. A broker without an entry runs 0.6.0.
+    pub(crate) files: BTreeMap<i32, Vec<(&'static str, i32)>>,
+    /// The brokers that register with directories 3 and 4 instead of 1 and 2.
+    pub(crate) new_disks: Vec<i32>,
     /// The life of each broker.
     lives: BTreeMap<i32, i32>,
     /// Each broker's replica report and its version. Without one, the report is empty.
@@ -129,6 +135,9 @@ impl World {
             policy: Policy::default(),
             entries: Vec::new(),
             reads_back: false,
+            has_empty_file: false,
+            files: BTreeMap::new(),
+            new_disks: Vec::new(),
             lives: BTreeMap::new(),
             reports: BTreeMap::new(),
         };
@@ -163,10 +172,25 @@ impl World {
         world
     }
 
+    /// As [`World::with`], on nodes whose files set no replication factor and no minimum.
+    pub(crate) fn with_empty_files(brokers: &[i32]) -> Self {
+        let mut world = Self::new(true);
+        world.has_empty_file = true;
+        world.files = (1..=9).map(|broker| (broker, Vec::new())).collect();
+        world.activate();
+        brokers.iter().for_each(|broker| world.start(*broker));
+        world
+    }
+
     /// Another controller takes over with what was committed.
     pub(crate) fn activate(&mut self) {
         let mut draft = Draft::new(self.loader.image());
-        self.core = Core::new(settings(self.elr)).with_policy(self.policy);
+        let mut settings = settings(self.elr);
+        if self.has_empty_file {
+            settings.defaults.replication_factor = None;
+            settings.defaults.min_insync_replicas = None;
+        }
+        self.core = Core::new(settings).with_policy(self.policy);
         self.core.became_active(1, &mut draft, self.now());
         self.commit(draft);
     }
@@ -283,18 +307,26 @@ impl World {
         *life += 1;
         let incarnation = broker * 1000 + *life;
         let range = |name: &str, min, max| pb::FeatureRange { name: name.into(), min, max };
+        let mut features = vec![
+            range("metadata.version", 7, 30),
+            range("eligible.leader.replicas.version", 0, 1),
+            range("vltava.records.version", 0, 3),
+        ];
+        if let Some(lines) = self.files.get(&broker) {
+            let lines = [("min.insync.replicas", 0)].iter().chain(lines).copied();
+            let lines: BTreeMap<_, _> = lines.collect();
+            features.extend(lines.iter().map(|(key, value)| range(&file_feature(key), 0, *value)));
+        }
+        let first_dir = broker * 100 + if self.new_disks.contains(&broker) { 3 } else { 1 };
+
         let reply = self.submit(SubmitCommand::RegisterBroker(pb::RegisterBroker {
             broker_id: broker,
             cluster_id: "cluster".into(),
             incarnation_id: uuid(incarnation),
             endpoints: Vec::new(),
-            features: vec![
-                range("metadata.version", 7, 30),
-                range("eligible.leader.replicas.version", 0, 1),
-                range("vltava.records.version", 0, 3),
-            ],
+            features,
             rack: rack.map(str::to_owned),
-            log_dirs: vec![uuid(broker * 100 + 1), uuid(broker * 100 + 2)],
+            log_dirs: vec![uuid(first_dir), uuid(first_dir + 1)],
             previous_broker_epoch: previous,
         }));
         match reply.reply {
@@ -470,6 +502,18 @@ impl World {
 
     /// The broker says in which directory its replica lies.
     pub(crate) fn assign_dir(&mut self, topic: &str, partition: i32, broker: i32, dir: Uuid) {
+        self.assign(topic, partition, broker, dir, true);
+    }
+
+    /// As [`World::assign_dir`]; a replica that is not `whole` was created empty.
+    pub(crate) fn assign(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        broker: i32,
+        dir: Uuid,
+        whole: bool,
+    ) {
         let command = pb::AssignReplicasToDirs {
             broker_id: broker,
             broker_epoch: self.epoch_of(broker),
@@ -477,7 +521,7 @@ impl World {
                 topic_id: Bytes::copy_from_slice(&self.topic_id(topic).0),
                 partition,
                 directory_id: Bytes::copy_from_slice(&dir.0),
-                whole: true,
+                whole,
             }],
         };
         match self.submit(SubmitCommand::AssignReplicasToDirs(command)).reply {
@@ -488,9 +532,15 @@ impl World {
 
     /// Sets a key of a topic, or of all brokers where `topic` is empty.
     pub(crate) fn set(&mut self, topic: &str, key: &str, value: &str) {
+        self.alter(topic, key, Some(value));
+    }
+
+    /// As [`World::set`]; `None` deletes the key.
+    pub(crate) fn alter(&mut self, topic: &str, key: &str, value: Option<&str>) {
+        let operation = i32::from(value.is_none());
         let resource_type = if topic.is_empty() { 4 } else { 2 };
         let resource = pb::ConfigResource { resource_type, resource_name: topic.to_owned() };
-        let op = pb::AlterOp { name: key.to_owned(), operation: 0, value: Some(value.to_owned()) };
+        let op = pb::AlterOp { name: key.to_owned(), operation, value: value.map(str::to_owned) };
         let resources =
             vec![pb::IncrementalAlterConfigsResource { resource: Some(resource), ops: vec![op] }];
         let c = pb::IncrementalAlterConfigs { resources, ..Default::default() };

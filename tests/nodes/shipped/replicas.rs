@@ -22,6 +22,8 @@ enum Source {
     Files,
     /// `vltava container`, with a variable for each key of the usual guide.
     EntryPoint,
+    /// A file with only the keys of the usual guide.
+    Guide,
 }
 
 impl Source {
@@ -41,7 +43,7 @@ impl Source {
                 Self::Files => {
                     fs::read_to_string(format!("config/kraft/{name}.properties")).unwrap()
                 }
-                Self::EntryPoint => String::new(),
+                Self::EntryPoint | Self::Guide => String::new(),
             };
             let kept = shipped.lines().filter(|l| !OWN_KEYS.iter().any(|key| l.starts_with(key)));
             let kept = kept.collect::<Vec<_>>().join("\n");
@@ -51,7 +53,7 @@ impl Source {
 
     /// Formats the node's directory if it is new.
     fn start(self, node: &mut Node) {
-        if let Self::Files = self {
+        if let Self::Files | Self::Guide = self {
             node.format(CLUSTER_ID, &["--ignore-formatted"]);
             return node.start();
         }
@@ -116,6 +118,11 @@ fn one_lost_disk_loses_nothing_with_the_shipped_files() {
 }
 
 #[test]
+fn one_lost_disk_loses_nothing_with_the_keys_of_the_guide() {
+    one_lost_disk_loses_nothing(Source::Guide);
+}
+
+#[test]
 fn one_lost_disk_loses_nothing_with_the_entry_point() {
     one_lost_disk_loses_nothing(Source::EntryPoint);
 }
@@ -168,6 +175,78 @@ fn an_added_minimum_is_obeyed_with_the_shipped_files() {
 }
 
 #[test]
+fn an_added_minimum_is_obeyed_with_the_keys_of_the_guide() {
+    an_added_minimum_is_obeyed(Source::Guide);
+}
+
+#[test]
 fn an_added_minimum_is_obeyed_with_the_entry_point() {
     an_added_minimum_is_obeyed(Source::EntryPoint);
+}
+
+#[test]
+fn topics_grow_as_a_cluster_starts_one_node_at_a_time() {
+    const TOPICS: [&str; 3] = ["t", "__consumer_offsets", "_schemas"];
+    let mut cluster = Cluster::unformatted(&[Roles::Both, Roles::Broker, Roles::Broker]);
+    Source::Guide.configure(&cluster, "vltava.registry.listener=127.0.0.1:HTTP\n");
+    let mut later = cluster.nodes.split_off(1);
+    Source::Guide.start(cluster.node_mut(1));
+    cluster.await_brokers();
+    cluster.node(1).make(&requests::create("t", 3, -1));
+    cluster.node(1).make(&requests::create("chosen", 1, 1));
+    healing::write(&cluster, "t", 3, 0..300);
+    healing::commit(&cluster, "t", 7);
+    register(cluster.node(1), "int");
+
+    let min_isr = |node: &Node, topic: &str, value: usize| {
+        let line = format!("configs --describe --all --topic {topic}");
+        let expected = format!("  min.insync.replicas={value} sensitive=false synonyms={{DEFAULT");
+        eventually(&expected, || healing::tool(node, &line).unwrap().contains(&expected));
+    };
+    for (count, minimum) in [(2, 1), (3, 2)] {
+        cluster.nodes.push(later.remove(0));
+        Source::Guide.start(cluster.node_mut(count as i32));
+        await_in_sync(cluster.node(1), &TOPICS, count);
+        TOPICS.iter().for_each(|topic| min_isr(cluster.node(1), topic, minimum));
+    }
+
+    await_in_sync(cluster.node(1), &["chosen"], 1);
+    healing::assert_has(&cluster, "t", 3, 300);
+    assert_eq!(healing::committed(&cluster, "t"), Offset::Offset(7));
+}
+
+#[test]
+fn a_partition_that_has_lost_its_newest_records_waits_for_a_forced_election() {
+    let mut cluster = Cluster::unformatted(&[Roles::Controller, Roles::Broker, Roles::Broker]);
+    Source::Guide.start_all(&mut cluster, "");
+    cluster.node(2).make(&requests::place("pair", &[&[2, 3]]));
+    cluster.node(2).make(&requests::place("single", &[&[2]]));
+    healing::write(&cluster, "pair", 1, 0..100);
+    healing::write(&cluster, "single", 1, 0..100);
+    cluster.node_mut(3).stop();
+    await_in_sync(cluster.node(2), &["pair"], 1);
+    let request = requests::produce("pair", &Batch::of(1, 10, -1), None);
+    let response = cluster.node(2).call(&request, 9);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
+
+    cluster.node_mut(2).stop();
+    cluster.node(2).lose("data");
+    for id in [2, 3] {
+        Source::Guide.start(cluster.node_mut(id));
+    }
+    cluster.await_brokers();
+    // Every sweep for leaders, such as that of a broker that starts, is a chance to elect one.
+    cluster.node(2).await_log("is a disk not mounted?");
+    cluster.node_mut(3).stop();
+    cluster.node_mut(3).restart();
+    cluster.await_brokers();
+    let leaders =
+        || ["pair", "single"].map(|topic| healing::placement(cluster.node(3), topic)[0].0);
+    assert_eq!(leaders(), [-1, -1]);
+
+    let force = "leader-election --election-type unclean --all-topic-partitions";
+    healing::tool(cluster.node(3), force).unwrap();
+    eventually("both have leaders", || leaders() == [3, 2]);
+    await_in_sync(cluster.node(3), &["pair"], 2);
+    healing::assert_has(&cluster, "pair", 1, 100);
 }
