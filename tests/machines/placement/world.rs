@@ -13,7 +13,7 @@ use vltava_app::controller::{
 use vltava_app::metadata::configs::Properties;
 use vltava_app::metadata::{
     ConfigResource, Image, LeaderRecoveryState, Loader, PartitionRegistration, Position, Record,
-    ResourceType, loader::image_of, reverts::is_reverting,
+    ResourceType, defaults::file_feature, loader::image_of, reverts::is_reverting,
 };
 use vltava_app::pb::controller as pb;
 
