@@ -24,6 +24,9 @@ from .node import CLUSTER_ID, ROOT, NotRun, free_ports, properties, target, unti
 
 SHIPPED = ROOT / "config" / "kraft"
 FILES = {"broker,controller": "server", "broker": "broker", "controller": "controller"}
+#: As `changes`, these leave replication to the product's defaults.
+UNSET_REPLICATION = dict.fromkeys(["default.replication.factor", "min.insync.replicas", "offsets.topic.replication.factor",
+                                   "transaction.state.log.replication.factor", "share.coordinator.state.topic.replication.factor"])
 
 
 def run(*command, check=True):
@@ -256,7 +259,7 @@ class Cluster:
     def make(cls, folder, combined=0, controllers=0, brokers=0, program=None, changes=None,
              namespaces=None, data=None):
         """Lays out a cluster in place of an older one. `changes` are properties over the shipped
-        files. `namespaces`: None takes them where they work. `data(id)`: where a node keeps its
+        files; None removes one. `namespaces`: None takes them where they work. `data(id)`: where a node keeps its
         data, when not in its own directory."""
         folder = Path(folder).resolve()
         if (folder / "cluster.json").exists():
@@ -313,7 +316,7 @@ class Cluster:
         keys |= {"default.replication.factor": copies,
                  "min.insync.replicas": "2" if count >= 3 else "1"}
         keys |= changes
-        node.config.write_text("".join(f"{k}={v}\n" for k, v in keys.items()))
+        node.config.write_text("".join(f"{k}={v}\n" for k, v in keys.items() if v is not None))
 
     def format(self):
         """Formats every directory that is not formatted."""

@@ -117,17 +117,21 @@ def file_connectors() -> Path:
     return jars
 
 
+def worker_login(user: str) -> dict[str, str]:
+    return {client + key: value for client in ["", "producer.", "consumer.", "admin."] for key, value in login(user).items()}
+
+
 class Worker:
     """A distributed Connect worker, which keeps nothing on its own disk."""
 
-    def __init__(self, stack: ExitStack, bootstrap: str, folder: Path) -> None:
+    def __init__(self, stack: ExitStack, bootstrap: str, folder: Path, settings: dict[str, str]) -> None:
         self.url = f"http://127.0.0.1:{free_ports(1)[0]}"
         keys = {"bootstrap.servers": bootstrap, "group.id": "connect-workers", "listeners": self.url,
                 "plugin.path": str(file_connectors()), "plugin.discovery": "service_load", "offset.flush.interval.ms": "1000",
                 "offset.storage.partitions": "3", "status.storage.partitions": "2"}
         keys |= {f"{kind}.storage.topic": f"connect-{kind}" for kind in ["config", "offset", "status"]}
         keys |= {f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ["key", "value"]}
-        keys |= {client + key: value for client in ["", "producer.", "consumer.", "admin."] for key, value in login("connect").items()}
+        keys |= settings
         command = small_jvm(java_source("org.apache.kafka.connect.cli.ConnectDistributed"))
         with open(folder / "connect.log", "a") as log:
             self.process = subprocess.Popen([*command, write_properties(folder / "worker.properties", keys)], stdout=log, stderr=log)

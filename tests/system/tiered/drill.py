@@ -29,6 +29,7 @@ from .applications import (
     login,
     read,
     small_jvm,
+    worker_login,
     write_properties,
 )
 from .common import attempt, check, tool
@@ -156,7 +157,8 @@ def run_and_lose(folder: Path, keys: dict[str, str]) -> Loss:
     with ExitStack() as stack:
         site = start_cluster(stack, folder, "old", keys)
         set_up(site)
-        feed, streams, worker = Feed(stack, site.bootstrap, folder), start_streams(stack, site), Worker(stack, site.bootstrap, folder)
+        feed, streams = Feed(stack, site.bootstrap, folder), start_streams(stack, site)
+        worker = Worker(stack, site.bootstrap, folder, worker_login("connect"))
         worker.await_start()
         for name, topic_key in [("source", "topic"), ("sink", "topics")]:
             config = {"connector.class": f"FileStream{name.title()}", "file": str(folder / f"{name}.txt"), topic_key: "lines"}
@@ -238,7 +240,8 @@ def drill(folder: Path, _: argparse.Namespace) -> None:
             check(settings.get(line) == before, f"`{line}` prints {settings.get(line)}, not {before}")
         check_denials(site)
         check_age(site, loss)
-        feed, streams, worker = Feed(stack, site.bootstrap, folder), start_streams(stack, site), Worker(stack, site.bootstrap, folder)
+        feed, streams = Feed(stack, site.bootstrap, folder), start_streams(stack, site)
+        worker = Worker(stack, site.bootstrap, folder, worker_login("connect"))
         fresh = range(loss.sent, loss.sent + 2000)
         feed.send(fresh)
         feed.finish()
