@@ -7,7 +7,16 @@ from harness.probe import Refused
 
 from .client import CORRUPT_MESSAGE, TIMEOUT_SECONDS, TOPIC, Client, ok
 from .deployment import PASSWORD, TENANT, size
-from .model import GROUP_ID, Partition, Pending, Scan, Topic, Violation, milliseconds
+from .model import (
+    GROUP_ID,
+    MIN_ISR,
+    Partition,
+    Pending,
+    Scan,
+    Topic,
+    Violation,
+    milliseconds,
+)
 from .world import DOWN, World, now_ms
 
 HELD_BYTES = "vltava_log_directory_held_bytes"
@@ -61,9 +70,11 @@ def group_offsets(world: World, topic: Topic, client: Client | None = None) -> N
 def configs(world: World, topic: Topic) -> None:
     def compare() -> None:
         for node in world.sound_brokers():
-            found = world.client.configs(node.address, TOPIC, topic.name, list(topic.configs))
-            if found != topic.configs:
-                raise Pending("config-differs", f"{topic.name} has {found} on broker {node.id}, not {topic.configs}")
+            found = world.client.configs(node.address, TOPIC, topic.name, list(wanted))
+            if found != wanted:
+                raise Pending("config-differs", f"{topic.name} has {found} on broker {node.id}, not {wanted}")
+
+    wanted = {MIN_ISR: str(topic.min_isr)} | topic.configs
     world.expect("configs", compare)
 
 
@@ -112,6 +123,24 @@ def replication(world: World) -> None:
             if len(partition.replicas) != partition.topic.replication:
                 raise Pending("replication-changed", f"{partition} is on {partition.replicas}")
     world.expect("metadata", compare)
+
+
+def growth(world: World) -> None:
+    """Heals. Without a choice, every topic gets the default number of replicas, and so does every internal one."""
+    def compare() -> None:
+        for node in world.sound_brokers():
+            for (name, index), state in world.client.metadata(node.address).states().items():
+                is_default = name.startswith("_") or name in names
+                if is_default and (len(state.replicas) != wanted or len(state.isr) != wanted):
+                    raise Pending("not-grown", f"{name}-{index} is {state}, and should have {wanted} replicas")
+
+    topics, wanted = [topic for topic in world.model.live() if topic.has_default_factor], world.default_factor()
+    names = {topic.name for topic in topics}
+    world.heal()
+    world.insist("growth", compare)
+    for topic in topics:
+        topic.replication = wanted
+    world.insist("metadata", world.refresh)
 
 
 def healthy(world: World) -> None:

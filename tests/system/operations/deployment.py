@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness import disk
-from harness.cluster import Cluster, Node, find_program
+from harness.cluster import UNSET_REPLICATION, Cluster, Node, find_program
 from harness.node import CLUSTER_ID, Vltava, free_ports, properties
 
 from . import slow
@@ -20,7 +20,6 @@ from .script import Layout
 #: Timers are short, so that a pause of seconds outlasts each of them. Failure detection has its defaults.
 SETTINGS = {
     "auto.create.topics.enable": "false",
-    "vltava.topic.undelete.ms": "3600000",
     "vltava.balancer.dead.broker.ms": "3000",
     "replica.lag.time.max.ms": "4000",
     "log.retention.check.interval.ms": "500",
@@ -34,7 +33,8 @@ SETTINGS = {
     "group.share.assignment.interval.ms": "0",
     "remote.log.manager.task.interval.ms": "300",
 }
-REPLICATED = {"share.coordinator.state.topic.replication.factor": "3", "min.insync.replicas": "1"}
+#: Unless the layout has `defaults`.
+CHOICES = {"vltava.topic.undelete.ms": "3600000", "share.coordinator.state.topic.replication.factor": "3", "min.insync.replicas": "1"}
 TOOL_SECONDS = 300
 MIN_BUDGET_BYTES = 64 << 20
 AUTHORIZER = {
@@ -87,11 +87,14 @@ class Deployment:
         has_namespaces = has_cuts or bool(layout.slow_network)
         combined = 3 if layout.controllers == 3 else 0
         self.scratch = self.mount("scratch", 2048)
+        self.settings = SETTINGS | (UNSET_REPLICATION if layout.defaults else CHOICES)
         self.cluster = Cluster.make(folder / "cluster", combined, layout.controllers - combined,
-                                    layout.nodes - layout.controllers, changes=SETTINGS | REPLICATED, namespaces=has_namespaces,
+                                    layout.nodes - layout.controllers, changes=self.settings, namespaces=has_namespaces,
                                     data=lambda number: self.scratch / f"metadata-{number}")
-        #: Without the decommissioned ones.
+        #: Without the decommissioned ones, and those that wait.
         self.nodes: dict[int, Node] = dict(self.cluster.nodes)
+        #: Formatted, and not started yet.
+        self.waiting: list[Node] = []
         #: Those of ext4, by their mount point.
         self.devices: dict[Path, disk.Disk] = {}
         #: Held while a disk is not mounted, and while the use of disks is sampled.
@@ -108,7 +111,8 @@ class Deployment:
             if node.broker:
                 self._configure_broker(node)
             if layout.secured:
-                self.configure(node, AUTHORIZER | {"delegation.token.secret.key": PASSWORD})
+                hosts = ",".join(other.host for other in self.nodes.values())
+                self.configure(node, AUTHORIZER | {"delegation.token.secret.key": PASSWORD, "vltava.controller.allowed.hosts": hosts})
             if layout.secured and has_namespaces:
                 # The nodes do not authenticate, and the voters name only the controllers' hosts.
                 self.configure(node, {"vltava.controller.allowed.hosts": ",".join(broker.host for broker in self.brokers())})
@@ -164,11 +168,12 @@ class Deployment:
     def _configure_broker(self, node: Node) -> None:
         self.configure(node, {
             "log.dirs": ",".join(map(str, self.log_dirs(node.id))),
-            "offsets.topic.replication.factor": self.layout.offsets_replicas,
             "replica.fetch.max.bytes": self.layout.fetch_kib << 10,
             "vltava.http.page": "true",
             "vltava.http.page.writes": "true",
         })
+        if not self.layout.defaults:
+            self.configure(node, {"offsets.topic.replication.factor": self.layout.offsets_replicas})
         if self.layout.holds:
             self.configure(node, {"vltava.log.hold.appends.min.rate": 0})
         node.row["replication_port"] = node.address[1]

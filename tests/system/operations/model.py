@@ -6,7 +6,9 @@ from typing import NamedTuple
 
 DAY_MS = 86_400_000
 DEFAULT_RETENTION_MS = 7 * DAY_MS
+DEFAULT_REPLICAS = 3
 GROUP_ID = "readers"
+MIN_ISR = "min.insync.replicas"
 PROTECTED = "vltava.policy.topic.protected"
 
 
@@ -206,6 +208,12 @@ class Topic:
     must_be_restorable: bool = False
     #: It was deleted when the metadata was recovered, so the operator sets them again after an undelete.
     may_lack_configs: bool = False
+    #: Nobody chose its replication factor, so it gains replicas as brokers join.
+    has_default_factor: bool = False
+
+    @property
+    def min_isr(self) -> int:
+        return int(self.configs.get(MIN_ISR, 2 if self.replication >= DEFAULT_REPLICAS else 1))
 
     @property
     def is_compacted(self) -> bool:
@@ -253,7 +261,11 @@ class Model:
     def expire(self, now_ms: int, twins: Iterable[Topic] = ()) -> None:
         """Call this before a retention changes, and after a read. `twins` are topics of a copy of the cluster."""
         for topic in {*self.topics, *twins}:
-            oldest = now_ms - self.retention_ms(topic)
+            retention = self.retention_ms(topic)
+            # Whatever its timestamp, a record stays for a day or for a shorter retention. No run lasts a day.
+            if retention >= DAY_MS:
+                continue
+            oldest = now_ms - retention
             for partition in topic.partitions:
                 for record in partition.records.values():
                     record.has_expired |= record.timestamp_ms <= oldest

@@ -86,7 +86,7 @@ class Runner:
                     log(str(call))
                     result.ran.append(index)
                     try:
-                        STEPS[call.name].action(world, **call.arguments)
+                        steps.perform(world, call)
                     except Skip:
                         result.ran.pop()
                         world.log("skipped")
@@ -169,6 +169,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--only", action="store_true", help="enable no other features")
     parser.add_argument("--overload", action="store_true",
                         help="run the same steps with the minimum memory budget, beside clients that exhaust it")
+    parser.add_argument("--defaults", action="store_true",
+                        help="leave replication and undelete to the defaults, let brokers join over time, and lose disks")
     parser.add_argument("--overlap", action="store_true",
                         help="add steps in which faults, commands and clients overlap, and reports of a degraded cluster")
     parser.add_argument("--jobs", type=int, default=1, metavar="N", help="scripts at a time")
@@ -205,6 +207,8 @@ def add_overload(name: str, script: Script) -> tuple[str, Script]:
 def main() -> int:
     options = parse()
     scripts: Iterator[tuple[str, Script]] = chain(options.scripts.items(), generate(options))
+    if options.defaults:
+        scripts = ((f"{name} --defaults", search.add_defaults(script)) for name, script in scripts)
     if options.overlap:
         scripts = ((f"{name} --overlap", search.add_overlap(script)) for name, script in scripts)
     if options.overload:

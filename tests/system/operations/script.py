@@ -21,7 +21,7 @@ class Step:
     action: Action
     #: The step occurs in the seeds that enable this feature; in all seeds if it is None.
     feature: str | None
-    #: 0: no seed draws it, so it changes no script. `search.add_overlap` inserts those.
+    #: 0: no seed draws it, so it changes no script. `search.add_overlap` and `add_defaults` insert those.
     weight: int
     #: The values of each argument. A script may omit the first.
     choices: Mapping[str, Sequence[Value]]
@@ -71,6 +71,10 @@ class Layout:
     slow_disks: int = 0
     #: 1: a step can delay look-ups, and delay or drop packets between nodes. Like cuts, it excludes `s3`.
     slow_network: int = 0
+    #: 1: no file or topic sets a replication factor or a min ISR, and undelete has its default.
+    defaults: int = 0
+    #: With `defaults`: so many of the last nodes join only later.
+    late: int = 0
 
 
 @dataclass(frozen=True)

@@ -14,6 +14,7 @@ from hypothesis.internal.conjecture import engine
 from harness.node import CACHE
 
 from .script import STEPS, TOPICS, Call, Layout, Script, Value
+from .steps.defaults import ON_FEW_BROKERS
 from .steps.degraded_reports import STATES
 from .steps.disturbed import BROKERS_MIN
 from .steps.overlap import SLOW_DISKS, SLOW_NETWORKS
@@ -81,6 +82,31 @@ def generate(number: int, required: Collection[str], length: int, adds_features:
 
     collect()
     return drawn[-1]
+
+
+def add_defaults(script: Script) -> Script:
+    """The same steps in a cluster that has chosen nothing about safety. It grows from one or two brokers first, and
+    loses disks. The script itself seeds what is added."""
+    chance, old = Random(str(script)), script.layout
+
+    def call(name: str, **fixed: Value) -> Call:
+        return Call(name, {key: chance.choice(values) for key, values in STEPS[name].choices.items()} | fixed)
+
+    # A controller of its own, or a majority of three.
+    late = old.nodes - chance.choice([2, 2, 3] if old.controllers == 1 else [2, 2, old.nodes])
+    layout = replace(old, defaults=1, late=late, offsets_replicas=Layout.offsets_replicas, synced=0, holds=0, fetch_kib=Layout.fetch_kib)
+
+    first, rest = list(script.calls[:2 * len(TOPICS)]), list(script.calls[2 * len(TOPICS):])
+    plain = chance.choice(TOPICS)
+    first = [replace(c, arguments={**c.arguments, "kind": "plain", "retention": "default"})
+             if c.name == "create" and c.arguments["topic"] == plain else c for c in first]
+
+    early = [name for name in ON_FEW_BROKERS if name != "join_broker" for _ in range(max(STEPS[name].weight, 2))]
+    for _ in range(min(late, 2)):
+        first += [*(call(chance.choice(early)) for _ in range(5)), call("join_broker")]
+    for followers in STEPS["lose_disk"].choices["followers"]:
+        rest.insert(chance.randint(0, len(rest)), call("lose_disk", followers=followers))
+    return Script(layout, first + rest)
 
 
 def add_overlap(script: Script) -> Script:

@@ -19,7 +19,7 @@ from .client import (
     PartitionState,
 )
 from .deployment import Deployment, Output, run
-from .model import GROUP_ID, Model, Partition, Pending, Topic, Violation
+from .model import DEFAULT_REPLICAS, GROUP_ID, Model, Partition, Pending, Topic, Violation
 from .script import Skip
 from .watch import Fences, Pulse
 
@@ -165,6 +165,10 @@ class World:
 
     def sound_brokers(self) -> list[Node]:
         return [node for node in self.deployment.brokers() if self.is_sound(node.id)]
+
+    def default_factor(self) -> int:
+        """Brokers that are down count too."""
+        return min(DEFAULT_REPLICAS, len(self.deployment.brokers()) - len(self.leaving))
 
     def endanger(self, micros_more: float = 0) -> None:
         """An unplanned change of leader may lose what was acknowledged with acks=1, and was not read since."""

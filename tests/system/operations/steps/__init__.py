@@ -3,7 +3,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from .. import checks, history, overload
-from ..script import TOPICS, Skip
+from ..script import STEPS, TOPICS, Call, Skip
 from ..world import World
 from . import (
     access,
@@ -12,6 +12,7 @@ from . import (
     console,
     consumers,
     declared,
+    defaults,
     degraded_reports,
     disks,
     disturbed,
@@ -33,8 +34,8 @@ from . import (
 )
 
 #: Importing a module registers its steps.
-MODULES = [access, all_clear, bucket, console, consumers, declared, degraded_reports, disks, disturbed, forks, load, members, mirror,
-           nodes, outages, overlap, placement, points, producers, record_tools, recovery, restores, schemas, topics]
+MODULES = [access, all_clear, bucket, console, consumers, declared, defaults, degraded_reports, disks, disturbed, forks, load, members,
+           mirror, nodes, outages, overlap, placement, points, producers, record_tools, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:
@@ -43,14 +44,23 @@ def begin(world: World, features: Collection[str | None]) -> None:
     schemas.enable(world)
     for node in world.deployment.nodes.values():
         world.deployment.format(node)
+    defaults.hold_back(world)
     world.start(world.deployment.nodes.values())
     world.await_replicas()
     if world.deployment.layout.pressure:
+        defaults.join_all(world)
         overload.begin(world)
+
+
+def perform(world: World, call: Call) -> None:
+    if call.name not in defaults.ON_FEW_BROKERS:
+        defaults.join_all(world)
+    STEPS[call.name].action(world, **call.arguments)
 
 
 def end(world: World, features: Collection[str | None]) -> None:
     """Everything that was begun comes to an end, and then all promises hold."""
+    defaults.join_all(world)
     checks.fault_is_reported(world)
     world.heal()
     producers.abort_all(world)

@@ -177,7 +177,7 @@ def check_still_writable(world: World, partitions: list[Partition]) -> None:
 
     states = world.states()
     for partition in partitions:
-        required = int(partition.topic.configs["min.insync.replicas"])
+        required = partition.topic.min_isr
         if partition in states and sum(map(world.is_sound, states[partition].replicas)) < required:
             raise Violation("unsafe-stop", f"{partition} has fewer than {required} replicas that run: {states[partition]}")
 

@@ -8,7 +8,7 @@ from harness.cluster import Cluster
 
 from .. import checks
 from ..client import BROKER, Client, ok
-from ..deployment import REPLICATED, SETTINGS, Deployment
+from ..deployment import Deployment
 from ..model import Pending
 from ..script import TOPICS, Skip, step
 from ..world import World
@@ -52,7 +52,7 @@ def start_clone(world: World, copies: dict[Path, Path], stack: ExitStack) -> Cli
     deployment, layout = world.deployment, world.deployment.layout
     combined = 3 if layout.controllers == 3 else 0
     clone = Cluster.make(deployment.folder / "clone", combined, layout.controllers - combined, layout.nodes - layout.controllers,
-                         changes=SETTINGS | REPLICATED, namespaces=False)
+                         changes=deployment.settings, namespaces=False)
     nodes = [clone.nodes[number] for number in deployment.nodes]
     for node in nodes:
         metadata = copies[deployment.nodes[node.id].data]

@@ -140,7 +140,7 @@ def produce_through_cut(world: World, topic: str) -> None:
     """librdkafka knows only the leader when that is isolated. The leader must send it to its successor."""
     partition = world.partition(topic, 0)
     leader = victim(world, "leader")
-    if partition.topic.replication <= int(partition.topic.configs["min.insync.replicas"]) or not must_be_writable(world, partition):
+    if partition.topic.replication <= partition.topic.min_isr or not must_be_writable(world, partition):
         raise Skip
 
     with librdkafka_producer(world, partition, leader) as send:

@@ -63,7 +63,7 @@ def add_fault(world: World, node: str, failure: str) -> None:
 def degrade(world: World, topic: str, failure: str) -> None:
     """Followers fail until the partition is below min ISR."""
     partition = world.partition(topic, 0)
-    required = int(partition.topic.configs["min.insync.replicas"])
+    required = partition.topic.min_isr
     if required < 2 or world.faults or world.leaving:
         raise Skip
     repair(world)

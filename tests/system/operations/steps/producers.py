@@ -102,7 +102,7 @@ def must_be_writable(world: World, partition: Partition) -> bool:
         state = world.client.metadata().states().get((partition.topic.name, partition.index))
     except OSError:
         return False
-    return state is not None and sum(map(world.is_sound, state.isr)) >= int(partition.topic.configs["min.insync.replicas"])
+    return state is not None and sum(map(world.is_sound, state.isr)) >= partition.topic.min_isr
 
 
 def write(world: World, partition: Partition, keys: Sequence[str], transactional_id: str | None = None, age_ms: int = 0,

@@ -7,7 +7,16 @@ from functools import partial
 
 from .. import checks
 from ..client import BROKER, LATEST, TOPIC, ok
-from ..model import DAY_MS, PROTECTED, Partition, Pending, Topic, Violation
+from ..model import (
+    DAY_MS,
+    DEFAULT_REPLICAS,
+    MIN_ISR,
+    PROTECTED,
+    Partition,
+    Pending,
+    Topic,
+    Violation,
+)
 from ..script import NODES, TOPICS, Skip, step
 from ..world import World, micros, now_ms
 from .producers import PARTITIONS, write
@@ -37,19 +46,39 @@ def add_topic(world: World, name: str, configs: Mapping[str, str], partitions: i
     firsts = [0] * partitions if place == "stacked" else range(partitions)
     assignments = [[brokers[(first + n) % len(brokers)] for n in range(replicas)] for first in firsts]
     required = replicas if min_isr == "all" else max(replicas - 1, 1)
-    topic = Topic("", name, {"min.insync.replicas": str(required), **configs}, replicas)
-    row = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1,
-           "Assignments": [{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(assignments)],
+    topic = Topic("", name, {MIN_ISR: str(required), **configs}, replicas)
+    topic.partitions = [Partition(topic, index, ids) for index, ids in enumerate(assignments)]
+    request_topic(world, topic, NumPartitions=-1,
+                  Assignments=[{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(assignments)])
+
+
+def add_default_topic(world: World, name: str, configs: Mapping[str, str], partitions: int) -> None:
+    """The cluster decides the factor, the brokers and the min ISR."""
+    # The cancellation of that decommission would make the topic grow during a later step.
+    if world.leaving and world.default_factor() < DEFAULT_REPLICAS:
+        raise Skip
+    world.need_controller()
+    topic = Topic("", name, dict(configs), world.default_factor(), has_default_factor=True)
+    topic.partitions = [Partition(topic, index, []) for index in range(partitions)]
+    request_topic(world, topic, NumPartitions=partitions)
+
+    world.insist("metadata", world.refresh)
+    # A move may have added a replica already.
+    if short := [partition for partition in topic.partitions if len(partition.replicas) < topic.replication]:
+        raise Violation("default-factor", f"{short[0]} is on {short[0].replicas}, and should have {topic.replication} replicas")
+
+
+def request_topic(world: World, topic: Topic, **placement: object) -> None:
+    row = {"Name": topic.name, "ReplicationFactor": -1, **placement,
            "Configs": [{"Name": key, "Value": value} for key, value in topic.configs.items()]}
 
     def attempt() -> str:
         created, = world.client.change(19, 7, Topics=[row], timeoutMs=20_000)["Topics"]
-        if created["ErrorCode"] == TOPIC_EXISTS and (found := world.client.metadata().topics.get(name)):
+        if created["ErrorCode"] == TOPIC_EXISTS and (found := world.client.metadata().topics.get(topic.name)):
             return found.id
         return ok("CreateTopics", created)["TopicId"].hex()
 
     topic.id = world.insist("create", attempt, heals=False)
-    topic.partitions = [Partition(topic, index, ids) for index, ids in enumerate(assignments)]
     world.model.topics.append(topic)
     world.await_topics()
 
@@ -109,7 +138,11 @@ def create(world: World, topic: str, kind: str, retention: str, partitions: int,
     if world.model.find(topic):
         raise Skip
     value = RETENTIONS[retention]
-    add_topic(world, topic, KINDS[kind] | ({"retention.ms": value} if value else {}), partitions, replicas, place, min_isr)
+    configs = KINDS[kind] | ({"retention.ms": value} if value else {})
+    if world.deployment.layout.defaults:
+        add_default_topic(world, topic, configs, partitions)
+    else:
+        add_topic(world, topic, configs, partitions, replicas, place, min_isr)
     world.topic(topic)
 
 
@@ -152,7 +185,13 @@ def undelete(world: World, topic: str) -> None:
         world.await_topics()
         if target.may_lack_configs:
             world.insist("configs", lambda: world.client.alter_configs(TOPIC, name, dict.fromkeys(TOPIC_KEYS) | target.configs))
+            if target.has_default_factor and target.replication < world.default_factor():
+                # The mark that makes it grow was a config too.
+                world.await_replicas()
+                world.tool("topic", "alter", name, "--replication-factor", world.default_factor())
             target.may_lack_configs = False
+        if target.has_default_factor and target.replication < world.default_factor():
+            checks.growth(world)
         if not world.faults:
             world.await_replicas()
     elif not world.faults:
