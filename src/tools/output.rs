@@ -115,7 +115,6 @@ pub fn begin_change() {
 
 /// The exit code of the process, whose command returned `code`. It is decided here, for all
 /// commands and formats, that an answer which an outage left incomplete is a failure.
-#[must_use]
 pub fn conclude(code: ExitCode) -> ExitCode {
     let is_incomplete = !IS_CHANGE.load(Relaxed) && reported_gaps().iter().any(Gap::is_outage);
     if is_incomplete && code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code }
