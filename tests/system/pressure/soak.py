@@ -22,6 +22,8 @@ EXPIRIES = {
     "offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "10000",
     "transactional.id.expiration.ms": "60000", "transaction.remove.expired.transaction.cleanup.interval.ms": "10000",
     "producer.id.expiration.ms": "60000", "producer.id.expiration.check.interval.ms": "10000",
+    # Kept topics would grow for a day, like a leak.
+    "vltava.topic.undelete.ms": "0",
     "log.retention.check.interval.ms": "10000", "log.segment.delete.delay.ms": "1000",
 }
 #: From the third quarter to the fourth, a median may grow by this share and this amount.

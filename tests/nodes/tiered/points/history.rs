@@ -273,7 +273,6 @@ fn deleted_records_leave_the_bucket_with_the_retention_of_the_points() {
     assert!(bucket.has_bytes(&value(5)));
 
     tool(node, "topics --delete --topic t").unwrap();
-    tool(node, "undelete t --purge").unwrap();
     eventually("they are gone", || !bucket.has_bytes(&value(5)));
     assert!(bucket.of_points("points").len() < 12);
 }
