@@ -27,6 +27,7 @@ const OWN_KEYS: [&str; 7] = [
     "vltava.",
     "confluent.",
 ];
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
 
 /// Values by key.
 pub(super) type Values = BTreeMap<String, String>;
@@ -76,11 +77,19 @@ pub(super) async fn defaults(
 pub(super) fn common_defaults(brokers: &Brokers) -> Result<Values, AdminError> {
     let mut common: Option<Values> = None;
     for entries in brokers.values() {
-        let own = topic_defaults(entries)?;
+        let mut own = topic_defaults(entries)?;
+        if has_default_min_isr(entries) {
+            own.remove(MIN_ISR);
+        }
         let common = common.get_or_insert_with(|| own.clone());
         common.retain(|key, value| own.get(key) == Some(value));
     }
     Ok(common.unwrap_or_default())
+}
+
+/// Whether the minimum among `entries` follows the replication factor, and so is no fixed value.
+pub(super) fn has_default_min_isr(entries: &[Entry]) -> bool {
+    entries.iter().any(|e| e.name == MIN_ISR && e.config_source == ConfigSource::Default.code())
 }
 
 pub(super) fn is_copied(entry: &Entry) -> bool {
@@ -112,7 +121,7 @@ pub(super) fn effective(entries: &[Entry]) -> (Values, Vec<String>) {
 pub(super) fn is_safer(key: &str, here: &str, there: &str) -> bool {
     let numbers = here.parse::<i64>().ok().zip(there.parse::<i64>().ok());
     match key {
-        "min.insync.replicas" => numbers.is_some_and(|(here, there)| here > there),
+        MIN_ISR => numbers.is_some_and(|(here, there)| here > there),
         "flush.messages" | "flush.ms" => numbers.is_some_and(|(here, there)| here < there),
         _ => false,
     }
@@ -140,6 +149,11 @@ impl Wanted {
             notes.push("it is tiered at the source, but all its records are local here".to_owned());
         }
         let mut overrides = all;
+        // An unset minimum follows the copy's own factor. Only a stricter choice overrides that.
+        let is_chosen = own.contains_key(MIN_ISR) || set.get(MIN_ISR).is_some_and(|n| n != "1");
+        if !is_chosen && !defaults.contains_key(MIN_ISR) {
+            overrides.remove(MIN_ISR);
+        }
         overrides.retain(|name, value| {
             let default = defaults.get(name).filter(|_| !own.contains_key(name));
             !default.is_some_and(|default| default == value || is_safer(name, default, value))
@@ -171,6 +185,21 @@ mod tests {
             ..Default::default()
         };
         rows.iter().map(entry).collect()
+    }
+
+    #[test]
+    fn a_min_isr_is_copied_only_if_somebody_has_set_it() {
+        use ConfigSource::{Default, DynamicDefaultBroker, StaticBroker, Topic};
+        let is_copied = |value, source, here: Option<&str>| {
+            let defaults = here.map(|n| (MIN_ISR.to_owned(), n.to_owned())).into_iter().collect();
+            !Wanted::new(&entries(&[(MIN_ISR, value, source)]), &defaults).changes(&[]).is_empty()
+        };
+
+        assert!(!is_copied("2", Default, None));
+        assert!(!is_copied("1", DynamicDefaultBroker, None));
+        assert!(is_copied("1", Topic, None));
+        assert!(is_copied("2", StaticBroker, None));
+        assert!(is_copied("2", Default, Some("1")));
     }
 
     #[test]

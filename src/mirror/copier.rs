@@ -33,7 +33,10 @@ use crate::{
         partitions::{LATEST, TopicPartition, leaders},
     },
     base::ErrorCode,
-    config::mirror::{CAUGHT_UP, Mirror, ORIGIN, Origin},
+    config::{
+        ConfigSource,
+        mirror::{CAUGHT_UP, Mirror, ORIGIN, Origin},
+    },
     net::Credentials,
     wire::api::{
         cluster::InitProducerIdRequest,
@@ -401,7 +404,7 @@ impl Progress {
             CreatableTopic {
                 name: t.name,
                 num_partitions: t.partitions,
-                replication_factor: i16::try_from(t.replicas.max(usual).min(brokers)).unwrap_or(-1),
+                replication_factor: replicas::initial_factor(t.replicas, usual, brokers),
                 configs: configs
                     .map(|(name, value)| CreatableTopicConfig { name, value: Some(value) })
                     .collect(),
@@ -426,12 +429,16 @@ impl Progress {
         Ok(postponed)
     }
 
-    /// How many replicas topics have here if nobody says otherwise.
-    async fn usual_replicas(&mut self, here: &MetadataResponse) -> Result<usize, AdminError> {
-        let Some(broker) = here.brokers.first() else { return Ok(1) };
+    /// The `default.replication.factor` that somebody has set here.
+    async fn usual_replicas(
+        &mut self,
+        here: &MetadataResponse,
+    ) -> Result<Option<usize>, AdminError> {
+        let Some(broker) = here.brokers.first() else { return Ok(None) };
         let set = self.here.configs(Kind::Broker, &broker.node_id.to_string(), false).await?;
         let usual = set.into_iter().find(|c| c.name == "default.replication.factor");
-        Ok(usual.and_then(|c| c.value?.parse().ok()).unwrap_or(1))
+        let usual = usual.filter(|c| c.config_source != ConfigSource::Default.code());
+        Ok(usual.and_then(|c| c.value?.parse().ok()))
     }
 
     /// A producer id that the source gave out just now; 0 if it gives this client none.

@@ -17,9 +17,21 @@ use crate::{
     },
 };
 
+/// Where nobody has set one, and there are enough brokers.
+const DEFAULT_FACTOR: usize = 3;
+
 /// The smallest number of replicas among the partitions of `topic`.
 pub(crate) fn factor(topic: &MetadataResponseTopic) -> usize {
     topic.partitions.iter().map(|p| p.replica_nodes.len()).min().unwrap_or(0)
+}
+
+/// The factor with which to create the copy of a topic that has `source` replicas; -1 for the
+/// default, which grows to three as brokers join. `usual` is what somebody has set instead.
+pub(crate) fn initial_factor(source: usize, usual: Option<usize>, brokers: usize) -> i16 {
+    if usual.is_none() && source <= DEFAULT_FACTOR {
+        return -1;
+    }
+    i16::try_from(source.max(usual.unwrap_or(1)).min(brokers)).unwrap_or(-1)
 }
 
 /// The number of brokers here, with those that are restarting or down.
@@ -120,6 +132,14 @@ fn next_broker(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_keeps_growing_unless_a_factor_is_set() {
+        assert_eq!(initial_factor(1, None, 1), -1);
+        assert_eq!(initial_factor(5, None, 4), 4);
+        assert_eq!(initial_factor(2, Some(1), 3), 2);
+        assert_eq!(initial_factor(1, Some(3), 2), 2);
+    }
 
     #[test]
     fn a_new_replica_prefers_another_rack_and_then_an_empty_broker() {

@@ -15,10 +15,11 @@ use super::{
 use crate::{
     base::ErrorCode,
     config::{
-        ServerConfig,
+        ConfigSource, ServerConfig,
         describe::{ConfigEntry, describe_broker},
         load::Settings,
     },
+    metadata::defaults,
     wire::api::configs::{
         DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult as Running,
     },
@@ -127,7 +128,7 @@ struct Difference {
 }
 
 /// A block of lines for each key whose value is not the same on both sides. Secrets are not
-/// returned by a broker, and so are not compared.
+/// returned by a broker, and so are not compared. Nor are defaults that depend on the cluster.
 fn differences(file: &[ConfigEntry], given: &Settings, running: &[Running]) -> Vec<Difference> {
     let running: BTreeMap<_, _> =
         running.iter().map(|entry| (entry.name.as_str(), entry)).collect();
@@ -138,6 +139,11 @@ fn differences(file: &[ConfigEntry], given: &Settings, running: &[Running]) -> V
             return None;
         }
         let origin = given.get(&entry.name).map(|setting| setting.origin.to_string());
+        let is_unset = origin.is_none() && theirs.config_source == ConfigSource::Default.code();
+        if is_unset && defaults::is_derived(&entry.name) {
+            return None;
+        }
+
         let restart = if theirs.read_only { "; a restart would change it" } else { "" };
         let text = format!(
             "{}\n  file:    {} ({})\n  running: {} ({}{restart})\n",
@@ -190,6 +196,9 @@ mod tests {
             entry("log.retention.ms", "5", 2),
             entry("min.insync.replicas", "2", 3),
             entry("ssl.key.password", "b", 4),
+            entry("default.replication.factor", "2", 5),
+            entry("offsets.topic.replication.factor", "2", 5),
+            entry("transaction.state.log.min.isr", "1", 5),
         ];
         let lines = differences(&describe_broker(&layers), &layers.fixed, &running);
         let want = [

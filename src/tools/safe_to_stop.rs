@@ -22,6 +22,7 @@ use super::{
     quorum, topics, topics_describe,
 };
 use crate::client::partial::Gap;
+use crate::metadata::defaults;
 use crate::wire::api::{metadata::DescribeClusterBroker, quorum::QuorumPartition};
 
 /// Voters have so long to be heard from, which happens several times a second.
@@ -172,19 +173,25 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
         let mut out = Vec::from_iter(confirm_majority(&mut admin, &quorum, a.node).await?);
         let topics = topics::by_name(admin.metadata(None).await?.topics);
         let names: Vec<String> = topics.keys().cloned().collect();
-        let min_isr = if names.is_empty() {
+        let configs = if names.is_empty() {
             BTreeMap::new()
         } else {
             topics_describe::configs(&mut admin, &names).await?
         };
         let mut shared = Vec::new();
         for (topic, found) in &topics {
-            let min_isr = topics_describe::min_isr(min_isr.get(topic).map_or(&[], Vec::as_slice));
+            let entries = configs.get(topic).map_or(&[][..], Vec::as_slice);
+            // A topic describes the default of its smallest partition, as while it gains replicas.
+            let is_by_partition = topics_describe::stated_min_isr(entries).is_none()
+                && found.partitions.iter().any(|p| p.replica_nodes.len() < defaults::REPLICAS);
             let partitions = found.partitions.iter().map(|p| Partition {
                 name: format!("{topic}-{}", p.partition_index),
                 replicas: p.replica_nodes.len(),
                 isr: p.isr_nodes.clone(),
-                min_isr,
+                min_isr: match is_by_partition {
+                    true => defaults::min_isr(None, p.replica_nodes.len()),
+                    false => topics_describe::min_isr(entries),
+                },
             });
             out.extend(partitions.filter_map(|p| lost(&p, a.node)));
 

@@ -1,9 +1,11 @@
 //! Where a node that sets nothing behaves differently from Apache Kafka, as lines of a plan.
 
 use super::plan::{Findings, Weight};
-use crate::config::{ConfigSource, Layers, ServerConfig};
+use crate::{
+    config::{ConfigSource, Layers, ServerConfig},
+    metadata::defaults::MIN_ISR,
+};
 
-const MIN_ISR: &str = "min.insync.replicas";
 const GROWING: &str = "3, or the number of brokers until more join";
 const BY_FACTOR: &str = "2 with three or more replicas, and otherwise 1";
 

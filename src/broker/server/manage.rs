@@ -67,6 +67,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
         bytes_left: reply.bytes_left,
         seconds_left: reply.seconds_left,
         blockers: reply.blockers,
+        growth_blockers: reply.growth_blockers,
         brokers: each!(reply.brokers => BrokerLoad {
             id, rack, state, replicas, leaders, bytes, bytes_per_second, disk_percent,
             planned_replicas, planned_leaders, planned_bytes

@@ -48,6 +48,14 @@ pub fn min_isr(configured: Option<usize>, factor: usize) -> usize {
     configured.unwrap_or(if factor >= REPLICAS { 2 } else { 1 }).min(factor)
 }
 
+/// Whether the default of the broker key `key` depends on the cluster.
+#[must_use]
+pub fn is_derived(key: &str) -> bool {
+    [MIN_ISR, FACTOR].contains(&key)
+        || INTERNAL_FACTORS.contains(&key)
+        || INTERNAL_MIN_ISRS.iter().any(|(_, own)| *own == key)
+}
+
 /// The value of `key`, unless that is a default.
 #[must_use]
 pub fn given(layers: &Layers, key: &str) -> Option<usize> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Comparison;
 use crate::{
     config::ConfigSource,
-    configs::{Brokers, Wanted, effective, is_copied, is_safer},
+    configs::{Brokers, MIN_ISR, Wanted, effective, has_default_min_isr, is_copied, is_safer},
     holders::{Described, is_own},
     named,
     wire::api::configs::DescribeConfigsResourceResult as Entry,
@@ -108,7 +108,10 @@ impl Comparison {
                 if pairs.clone().all(|(a, b)| a == b) {
                     continue;
                 }
-                if is_inherited && pairs.all(|(a, b)| is_safer(&key, a, b)) {
+                // The factors are compared by themselves.
+                let mut both = own.by_broker.values().chain(there.by_broker.values());
+                let follows_factor = key == MIN_ISR && both.all(|all| has_default_min_isr(all));
+                if follows_factor || (is_inherited && pairs.all(|(a, b)| is_safer(&key, a, b))) {
                     note(line());
                 } else {
                     self.differences.push(format!("topic {name}: {}", line()));

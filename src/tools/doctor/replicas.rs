@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, path::Path};
 
 use super::Finding;
-use crate::wire::{api::metadata::MetadataResponseTopic, manage::ManageResponse};
-
-const ADVISED_FACTOR: usize = 3;
+use crate::{
+    metadata::defaults::REPLICAS,
+    wire::{api::metadata::MetadataResponseTopic, manage::ManageResponse},
+};
 
 /// The options with which an advised command reaches the cluster that was checked.
 pub(super) fn connection_options(servers: Option<&str>, file: Option<&Path>) -> Vec<String> {
@@ -28,7 +29,7 @@ pub(super) fn find_unreplicated(
         return None;
     }
 
-    let factor = brokers.min(ADVISED_FACTOR).to_string();
+    let factor = brokers.min(REPLICAS).to_string();
     let mut words = vec!["vltava", "topic", "alter", "--replication-factor", &factor];
     words.extend(connection.iter().map(String::as_str));
     words.extend(names.iter().any(|name| name.starts_with('-')).then_some("--"));
@@ -44,8 +45,10 @@ pub(super) fn find_unreplicated(
 
 /// Nobody has chosen the factor of these topics, so too few replicas are a problem.
 pub(super) fn find_stunted(status: &ManageResponse) -> impl Iterator<Item = Finding> {
-    let what = "topics with the default replication factor cannot get their missing replicas";
-    status.growth_blockers.iter().map(move |why| Finding::new(what, why))
+    status.growth_blockers.iter().map(|why| {
+        let what = format!("a topic with the default replication factor cannot grow: {why}");
+        Finding::new(what, "resolve that cause, and the replicas are added by themselves")
+    })
 }
 
 #[cfg(test)]
@@ -90,6 +93,6 @@ mod tests {
         let status =
             ManageResponse { growth_blockers: vec!["no space".to_owned()], ..Default::default() };
         let verdict = verdict(&find_stunted(&status).collect::<Vec<_>>(), false);
-        assert!(!verdict.is_success && verdict.text.contains("fix: no space"), "{verdict:?}");
+        assert!(!verdict.is_success && verdict.text.contains("grow: no space"), "{verdict:?}");
     }
 }

@@ -7,12 +7,11 @@ use crate::{
     admin::{Admin, AdminError, changes::Change, configs::Kind},
     config_file::configs_of_any_broker,
     manage::factor::{self, TOPICS_PER_REQUEST},
+    metadata::defaults::MIN_ISR,
     output::note,
     progress::Progress,
     topics_describe::stated_min_isr,
 };
-
-const MIN_ISR: &str = "min.insync.replicas";
 
 /// What each of the named topics is to get.
 #[derive(Debug)]

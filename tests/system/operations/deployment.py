@@ -111,8 +111,7 @@ class Deployment:
             if node.broker:
                 self._configure_broker(node)
             if layout.secured:
-                hosts = ",".join(other.host for other in self.nodes.values())
-                self.configure(node, AUTHORIZER | {"delegation.token.secret.key": PASSWORD, "vltava.controller.allowed.hosts": hosts})
+                self.configure(node, AUTHORIZER | {"delegation.token.secret.key": PASSWORD})
             if layout.secured and has_namespaces:
                 # The nodes do not authenticate, and the voters name only the controllers' hosts.
                 self.configure(node, {"vltava.controller.allowed.hosts": ",".join(broker.host for broker in self.brokers())})

@@ -19,7 +19,15 @@ from .client import (
     PartitionState,
 )
 from .deployment import Deployment, Output, run
-from .model import DEFAULT_REPLICAS, GROUP_ID, Model, Partition, Pending, Topic, Violation
+from .model import (
+    DEFAULT_REPLICAS,
+    GROUP_ID,
+    Model,
+    Partition,
+    Pending,
+    Topic,
+    Violation,
+)
 from .script import Skip
 from .watch import Fences, Pulse
 

@@ -97,7 +97,8 @@ impl CommandContext<'_> {
                 broker,
                 format!(
                     "{} cannot leave broker {broker}: there are too few brokers for its \
-                     replication factor. Add a broker, or lower the factor",
+                     replication factor. Add a broker, or lower the factor with `vltava topic \
+                     alter TOPIC... --replication-factor N`",
                     self.partition_name(key)
                 ),
             ),
