@@ -37,9 +37,10 @@ impl Partition {
         }
 
         if self.handover.is_some() || is_moving {
+            let min_isr = self.wanted_isr();
             let handover = self.handover.get_or_insert_default();
             handover.assign(registration);
-            if handover.lacks_copies(self.wanted_isr()) {
+            if handover.lacks_copies(min_isr) {
                 tracing::warn!(
                     partition = %self.log.topic_partition(),
                     "The reassignment waits: fewer than min.insync.replicas of its target replicas \

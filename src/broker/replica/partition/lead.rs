@@ -308,7 +308,7 @@ impl Partition {
         }
         let own = self.log.log_start_offset();
         let own = self.future().map_or(own, |copy| own.min(copy.start()));
-        Some(self.leader()?.low_watermark(own, self.settings.min_insync_replicas, &self.brokers))
+        Some(self.leader()?.low_watermark(own, self.wanted_isr(), &self.brokers))
     }
 
     /// Waits until the low watermark reaches `offset` (`DelayedDeleteRecords`); what comes is the
