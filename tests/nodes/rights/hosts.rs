@@ -3,6 +3,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
+    process::Command,
     sync::{
         Arc,
         atomic::{AtomicU8, Ordering::Relaxed},
@@ -26,7 +27,9 @@ use vltava_app::{
 
 use super::{PLAIN, Person, safe};
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, Roles, call_at, eventually, ports::free_port, requests},
+    harness::{
+        CLUSTER_ID, Cluster, Node, Roles, binary, call_at, eventually, ports::free_port, requests,
+    },
     healing::vltava,
     tiered::now_ms,
 };
@@ -72,8 +75,8 @@ impl Relay {
     }
 }
 
-/// Starts `node` with SASL on its only broker listener, and its controller at the port `voter`.
-fn start_with_sasl(node: &mut Node, voter: u16, more: &str) {
+/// SASL on the only broker listener, and the controller at the port `voter`.
+fn configure_sasl(node: &Node, voter: u16, more: &str) {
     let controller = format!(",CONTROLLER://{}", node.controller_address());
     node.configure(&format!(
         "controller.quorum.voters=1@127.0.0.1:{voter}\n\
@@ -84,6 +87,10 @@ fn start_with_sasl(node: &mut Node, voter: u16, more: &str) {
         node.address(),
         if node.is_controller() { &controller } else { "" }
     ));
+}
+
+fn start_with_sasl(node: &mut Node, voter: u16, more: &str) {
+    configure_sasl(node, voter, more);
     node.format(CLUSTER_ID, &[]);
     node.start();
 }
@@ -123,6 +130,25 @@ fn another_host_reaches_the_controller_in_neither_protocol() {
         assert_rejected(peer);
         node.await_log("127.0.0.9 is not a host of this secured cluster");
     }
+}
+
+#[test]
+fn the_images_entry_point_rejects_another_host_too() {
+    let mut cluster = Cluster::unformatted(&[Roles::Both]);
+    let node = cluster.node_mut(1);
+    configure_sasl(node, node.controller, "");
+    let mut container = Command::new(binary());
+    container.arg("container").env_clear();
+    for line in std::fs::read_to_string(node.config()).unwrap().lines() {
+        let (key, value) = line.split_once('=').unwrap();
+        let name = key.to_uppercase().replace('_', "__").replace('.', "_");
+        container.env(format!("KAFKA_{name}"), value);
+    }
+    node.start_by(&mut container);
+    node.await_listening();
+
+    assert!(Relay::to(node.controller, 1).is_served());
+    assert!(!Relay::to(node.controller, 9).is_served());
 }
 
 #[test]
