@@ -455,6 +455,6 @@ async fn a_token_lets_its_owner_in_until_it_ends() {
     let end = ExpireDelegationTokenRequest { hmac: token.hmac, expiry_time_period_ms: -1 };
     assert_eq!(root.call(&end, 2).await.error_code, ErrorCode::None);
     assert!(Person::enter(node, by_token).await.is_err(), "it has ended");
-    let request = vltava_app::wire::frame::encode_request(0, None, &create("u", 1, 1), 7).unwrap();
+    let request = encode_request(0, None, &create("u", 1, 1), 7).unwrap();
     assert!(guest.0.call(request).await.is_err(), "its open connection has ended too");
 }
