@@ -210,7 +210,7 @@ pub(crate) async fn start(
     mirror::start(&mut tasks, &broker, opts.clone());
     let mut fetchers = Fetchers::new(Arc::clone(&replicas), opts, epoch, lost);
     fetchers.update(following, image.brokers());
-    let backup = crate::server::backup::service(&broker, crate::os::limits::host_name());
+    let backup = crate::server::backup::service(&broker, limits::host_name());
     let cleaning = cleaner_settings(&broker, &broker.image());
     let cleaner = Arc::new(CleanerDriver::start(Arc::clone(&replicas), cleaning)?);
     let (reconfigured, own) = (Arc::new(Notify::new()), Arc::clone(&broker));
