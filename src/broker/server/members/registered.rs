@@ -72,7 +72,7 @@ impl KnownNodes {
         let voter = voters.iter().find(|voter| voter.id == node).map(|voter| voter.directory_id);
         let is_controller = image.brokers().controller(node).is_some_and(|controller| {
             let registered = directory_in(controller.features.keys().map(|name| &**name));
-            registered.map_or(voter == Some(Uuid::ZERO), |known| known == directory)
+            registered.map_or_else(|| voter == Some(Uuid::ZERO), |known| known == directory)
         });
 
         !directory.is_zero()
