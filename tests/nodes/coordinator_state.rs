@@ -174,7 +174,8 @@ fn commit_last_week(coordinator: &Node, topic: &str, offset: i64) {
 
     let request = requests::produce("__consumer_offsets", &batch, None);
     let mut stream = TcpStream::connect(coordinator.address()).unwrap();
-    stream.write_all(&encode_request(0, Some("__admin_client"), &request, 9).unwrap()).unwrap();
+    let frame = encode_request(0, Some("__admin_client"), &request, 9).unwrap();
+    stream.write_all(&to_bytes(&frame).unwrap()).unwrap();
     stream.read_exact(&mut [0; 4]).unwrap();
 }
 
