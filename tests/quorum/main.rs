@@ -420,6 +420,7 @@ fn create(name: &str) -> SubmitCommand {
     SubmitCommand::CreateTopics(pb::CreateTopics {
         topics: vec![pb::CreatableTopic {
             name: name.into(),
+            is_default_factor: false,
             num_partitions: 3,
             replication_factor: 1,
             assignments: Vec::new(),

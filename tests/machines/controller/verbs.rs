@@ -183,6 +183,7 @@ impl World {
         let given = |name: &str, default| w.named(name).unwrap_or(default);
         let topic = |name: &&str| pb::CreatableTopic {
             name: (*name).to_owned(),
+            is_default_factor: false,
             num_partitions: given("p", -1),
             replication_factor: given("r", -1),
             assignments: (0..)

@@ -628,6 +628,7 @@ pub(crate) fn assigned(name: &str, to: &[&[i32]], keys: &[(&str, &str)]) -> pb::
     };
     pb::CreatableTopic {
         name: name.to_owned(),
+        is_default_factor: false,
         num_partitions: -1,
         replication_factor: -1,
         assignments: (0..)

@@ -40,7 +40,7 @@ impl Partition {
     /// factor, and so the default.
     pub(in crate::replica) fn wanted_isr(&self) -> usize {
         let configured = self.settings.min_insync_replicas;
-        self.leader().map_or(configured.unwrap_or(1), |leader| leader.wanted_isr(configured))
+        self.leader().map(|leader| leader.wanted_isr(configured)).or(configured).unwrap_or(1)
     }
 
     /// The ISR size below which any replica may be elected.

@@ -236,7 +236,7 @@ pub fn internal_topic(
 pub fn internal_min_isr(broker: &Broker, factor_key: &str, key: Option<&str>) -> Option<usize> {
     let given = |key| defaults::given(&broker.settings.layers, key);
     let factor = given(factor_key).unwrap_or_else(|| broker.image().default_factor());
-    key.and_then(given).or(Some(defaults::min_isr(None, factor)).filter(|min| *min > 1))
+    key.and_then(given).or_else(|| Some(defaults::min_isr(None, factor)).filter(|min| *min > 1))
 }
 
 /// `__consumer_offsets` (`GroupCoordinatorService.groupMetadataTopicConfigs`).
