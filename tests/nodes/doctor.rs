@@ -123,6 +123,18 @@ fn topics_with_one_replica_are_named_with_the_command_that_replicates_them() {
 }
 
 #[test]
+fn a_default_topic_that_cannot_grow_is_a_problem() {
+    let mut cluster = Cluster::with_brokers(1, "");
+    cluster.node(2).make(&requests::create("t", 1, -1));
+    cluster.node_mut(2).stop();
+    cluster.add(3, Roles::Broker, "").await_listening();
+
+    eventually("doctor names it", || {
+        tool(cluster.node(3), "doctor").is_err_and(|text| text.contains("cannot grow: t-0 has 1"))
+    });
+}
+
+#[test]
 fn a_factor_is_lowered_below_min_isr_only_if_that_is_the_default() {
     let cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], "");
     let node = cluster.node(1);
