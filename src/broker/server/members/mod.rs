@@ -1,9 +1,9 @@
 //! Who may connect to a controller listener.
 //!
-//! A node that authenticates needs ClusterAction, if there is an authorizer. In a secured cluster, a
-//! caller that does not authenticate must come from one of the cluster's [`hosts`], whatever the
-//! authorizer allows; or it must be a node that the cluster has [`registered`]. It needs
-//! ClusterAction only if another controller listener authenticates.
+//! A node that authenticates needs ClusterAction, if there is an authorizer. In a secured cluster,
+//! a caller that does not authenticate must come from one of the cluster's `hosts`, whatever the
+//! authorizer allows; or it must be a node that the cluster has [`registered`]. From those hosts,
+//! it needs ClusterAction only if another controller listener authenticates.
 
 pub(super) mod hosts;
 pub mod registered;

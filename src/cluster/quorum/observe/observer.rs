@@ -346,13 +346,15 @@ impl Follower {
             if code == DIVERGED {
                 self.publisher.lineage.diverge();
             }
+            let is_denied =
+                matches!(&end, StreamEnd::Rejected(s) if s.code() == tonic::Code::PermissionDenied);
             let before = complaints.insert(controller.clone(), message.clone());
             if before.as_ref() == Some(&message) {
                 tracing::debug!(controller, "The metadata stream ended: {message}");
             } else if is_foreign
                 || code == INCONSISTENT_CLUSTER_ID
                 || matches!(end, StreamEnd::Load(_))
-                || matches!(&end, StreamEnd::Rejected(s) if s.code() == tonic::Code::PermissionDenied)
+                || is_denied
             {
                 tracing::error!(controller, "{message}");
             } else {
