@@ -549,8 +549,8 @@ fn tombstones_stay_while_a_replica_may_lack_them() {
 
 #[test]
 fn a_wrong_clock_or_file_time_deletes_no_fresh_record() {
-    let now = 100 * DAY;
-    for (stamps, kept) in [([now, now], true), ([now, now * 2], true), ([DAY, now * 2], false)] {
+    let (now, old) = (20_000 * DAY, 19_900 * DAY);
+    for (stamps, kept) in [([now, now], true), ([now, now * 2], true), ([old, now * 2], false)] {
         let mut log = new_log(&sim(1), &small());
         for stamp in stamps {
             append(&mut log, &Batch::of(1, 9, stamp), now - 30 * DAY).unwrap();

@@ -283,6 +283,7 @@ mod tests {
                 append(&mut log, &Batch::of(1, 9, timestamp), TODAY).unwrap();
                 if restarts {
                     log.close_clean(at(TODAY)).unwrap();
+                    drop(log);
                     log = open(&dir(&fs), &config, Recovery::Clean).unwrap();
                 }
 
