@@ -198,7 +198,8 @@ mod tests {
         let opts = config.listener("EXTERNAL").unwrap().sasl.clone().unwrap().kerberos.clone();
         let opts = opts.unwrap();
         assert_eq!((&*opts.keytab, &*opts.principal), ("/k", "kafka/h@R"));
-        assert!(warnings.is_empty() && config.not_built_yet().is_empty(), "{warnings:?}");
+        assert!(config.not_built_yet().is_empty());
+        assert!(matches!(&warnings[..], [only] if only.contains("no controller listener auth")));
         let rules = "listener.name.external.sasl.kerberos.principal.to.local.rules";
         for (changes, why) in [
             (LISTENERS.to_owned(), "enables GSSAPI (Kerberos) but has no keytab"),

@@ -37,6 +37,8 @@ use crate::{
 const KEY: &str = "vltava.controller.allowed.hosts";
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+const PROTOCOLS: &str = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,\
+                         SASL_PLAINTEXT:SASL_PLAINTEXT\n";
 const REGISTERED: &str = "Successfully registered with the controller";
 
 /// Forwards connections to a port from the address `127.0.0.host`, as NAT does.
@@ -79,7 +81,7 @@ impl Relay {
 fn configure_sasl(node: &Node, voter: u16, more: &str) {
     let controller = format!(",CONTROLLER://{}", node.controller_address());
     node.configure(&format!(
-        "controller.quorum.voters=1@127.0.0.1:{voter}\n\
+        "{PROTOCOLS}controller.quorum.voters=1@127.0.0.1:{voter}\n\
          listeners=SASL_PLAINTEXT://{}{}\nsecurity.inter.broker.protocol=SASL_PLAINTEXT\n\
          sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
          listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} username=admin password=a \
@@ -206,7 +208,7 @@ fn brokers_replicate_over_plaintext_without_an_anonymous_super_user() {
     for node in &mut cluster.nodes {
         let controller = format!(",CONTROLLER://{}", node.controller_address());
         node.configure(&format!(
-            "controller.quorum.voters=1@{voter}\n\
+            "{PROTOCOLS}controller.quorum.voters=1@{voter}\n\
              listeners=PLAINTEXT://{},SASL_PLAINTEXT://{}{}\nsasl.enabled.mechanisms=PLAIN\n\
              listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} user_admin=a;\n\
              {AUTHORIZER}super.users=User:admin\n",
