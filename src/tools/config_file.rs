@@ -194,7 +194,7 @@ mod tests {
         let running = [
             entry("num.partitions", "1", 5),
             entry("log.retention.ms", "5", 2),
-            entry("min.insync.replicas", "2", 3),
+            entry("min.insync.replicas", "3", 3),
             entry("ssl.key.password", "b", 4),
             entry("default.replication.factor", "2", 5),
             entry("offsets.topic.replication.factor", "2", 5),
@@ -202,7 +202,7 @@ mod tests {
         ];
         let lines = differences(&describe_broker(&layers), &layers.fixed, &running);
         let want = [
-            "min.insync.replicas\n  file:    1 (default)\n  running: 2 (dynamic default broker \
+            "min.insync.replicas\n  file:    2 (default)\n  running: 3 (dynamic default broker \
              config)\n",
             "num.partitions\n  file:    3 (f:1)\n  running: 1 (default)\n",
         ];
