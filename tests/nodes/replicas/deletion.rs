@@ -2,7 +2,7 @@
 //! election brings them back.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     time::{Duration, Instant},
 };
 
@@ -120,6 +120,10 @@ fn a_replica_that_missed_a_deletion_applies_it_before_it_wins_an_unclean_recover
     let path = leader.dir.join("a/t-0/00000000000000000000.log");
     let segment = File::options().write(true).open(path).unwrap();
     segment.set_len(segment.metadata().unwrap().len() - 1).unwrap();
+    // As if it was never synced. A known loss would be repaired before the election.
+    for name in [".vltava_manifest", "recovery-point-offset-checkpoint"] {
+        fs::remove_file(leader.dir.join("a").join(name)).unwrap();
+    }
 
     cluster.node_mut(3).restart();
     cluster.node_mut(2).restart();
