@@ -244,14 +244,13 @@ fn by_default_a_name_deletes_only_its_topic_and_that_can_be_undone_for_a_day() {
 
 #[test]
 fn by_default_a_deleted_topic_is_reported_but_keeps_no_broker_from_leaving() {
-    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], "");
+    let roles = [Roles::Both, Roles::Broker, Roles::Broker];
+    let mut cluster = Cluster::with(&roles, &internal_factor(1));
     cluster.node(1).make(&requests::place("t", &[&[2], &[3]]));
     delete(&cluster);
 
-    eventually("the decommission ends", || {
-        let output = tool(cluster.node(1), "decommission 2").unwrap_or_else(|output| output);
-        output.contains("keep its disks while you may still undelete")
-    });
+    let output = tool(cluster.node(1), "decommission 2").unwrap();
+    assert!(output.contains("keep its disks while you may still undelete"), "{output}");
     cluster.node_mut(3).stop();
     let output = tool(cluster.node(1), "cluster unregister --id 3").unwrap();
     assert!(output.contains("only complete replicas of the deleted topic(s) t."), "{output}");
