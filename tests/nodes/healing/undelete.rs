@@ -86,7 +86,7 @@ fn deleted_topics_are_purged_on_request_and_when_they_expire() {
 
 #[test]
 fn a_restart_respects_the_delay_of_an_ordinary_deletion() {
-    let mut cluster = Cluster::of(1, "log.segment.delete.delay.ms=3600000\n");
+    let mut cluster = Cluster::of(1, &format!("{KEY}=0\nlog.segment.delete.delay.ms=3600000\n"));
     cluster.create("t", 1);
     write(&cluster, "t", 1, 0..10);
     delete(&cluster);
