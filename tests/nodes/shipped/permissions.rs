@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, Roles, binary, eventually},
+    harness::{CLUSTER_ID, Cluster, Roles, binary, eventually},
     healing,
     tiered::Bucket,
 };
@@ -56,8 +56,10 @@ fn a_node_creates_nothing_that_others_can_read() {
 
 #[test]
 fn a_start_closes_what_an_earlier_release_left_open() {
-    let mut node = Node::alone("");
-    node.create("t", 1);
+    let mut cluster = Cluster::of(1, "");
+    cluster.create("t", 1);
+    healing::write(&cluster, "t", 1, 0..1);
+    let node = cluster.node_mut(1);
     node.stop();
     let opened = Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(&node.data).status();
     assert!(opened.unwrap().success());

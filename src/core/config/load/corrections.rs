@@ -4,7 +4,7 @@
 //! intended (passwords, JAAS, rules with patterns) are never changed.
 
 use super::{
-    key_of, providers, text,
+    data_dir, key_of, providers, text,
     typed::{ODD_SPACE, WIDE, is_odd_space, is_wide, unquoted},
 };
 use crate::config::keys::Shape;
@@ -91,9 +91,11 @@ pub(super) fn correct(name: &str, raw: &str) -> Result<CorrectedValue, String> {
     match shape {
         _ if value.contains(is_odd_space) => return Err(ODD_SPACE.to_owned()),
         Shape::Plain if value.contains(is_wide) => return Err(WIDE.to_owned()),
-        Shape::Path => path(&value)?,
+        Shape::Path => path(data_dir::without_placeholder(name, &value))?,
         Shape::Paths => {
-            value.split(',').try_for_each(|one| path(trim(one)))?;
+            value
+                .split(',')
+                .try_for_each(|one| path(data_dir::without_placeholder(name, trim(one))))?;
             if has_other_separator(&value) {
                 return Err(COMMAS.to_owned());
             }

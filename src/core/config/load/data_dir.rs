@@ -22,6 +22,11 @@ const DEFAULT: &str = "${data.dir}/kafka-logs";
 const KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
 const TEMPORARY: &str = "/tmp";
 
+/// `entry` of the key `name`, without a placeholder that this module resolves.
+pub(super) fn without_placeholder<'a>(name: &str, entry: &'a str) -> &'a str {
+    entry.strip_prefix(PLACEHOLDER).filter(|_| KEYS.contains(&name)).unwrap_or(entry)
+}
+
 /// The directory that `entry` names, if it begins with the placeholder.
 #[must_use]
 pub fn resolve(entry: &str, sources: &Sources<'_>) -> Option<PathBuf> {
@@ -111,6 +116,8 @@ mod tests {
             assert_eq!(load("/v/data", line, files), Ok((dir.to_owned(), Vec::new())));
         }
         assert!(load("/a,b/data", SHIPPED, &[]).unwrap_err().contains("has a comma"));
+        let elsewhere = load("/v/data", "vltava.log.file=${data.dir}/log", &[]).unwrap_err();
+        assert!(elsewhere.contains("use the full path"), "{elsewhere}");
     }
 
     #[test]
