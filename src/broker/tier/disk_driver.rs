@@ -8,8 +8,8 @@
 //! Directories are identified by their birth times, since some file systems number their inodes at
 //! each mount. What is unknown is no copy, as a wrong verdict stops the uploads.
 //!
-//! A block-level snapshot has the birth times of its original, and differs only in its [`Site`]. That
-//! also changes when a pod or a disk moves, so it stops only the deletions.
+//! A block-level snapshot has the birth times of its original, and differs only in its [`Site`].
+//! That also changes when a pod or a disk moves, so it stops only the deletions.
 
 use std::path::Path;
 
