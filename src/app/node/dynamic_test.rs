@@ -63,7 +63,7 @@ const ROWS: &[(&str, &str, &str, &str)] = &[
     ("log.cleaner.delete.retention.ms", "101", "102", "delete_retention_ms: {},"),
     ("log.cleaner.min.compaction.lag.ms", "111", "112", "min_compaction_lag_ms: {},"),
     ("log.cleaner.max.compaction.lag.ms", "121", "122", "max_compaction_lag_ms: {},"),
-    ("min.insync.replicas", "2", "", "min_insync_replicas: {},"),
+    ("min.insync.replicas", "2", "", "min_insync_replicas: Some({}),"),
     ("leader.replication.throttled.rate", "131", "132", "bound: {},"),
     ("follower.replication.throttled.rate", "141", "142", "bound: {},"),
     ("replica.alter.log.dirs.io.max.bytes.per.second", "151", "152", "bound: {},"),

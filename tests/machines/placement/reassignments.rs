@@ -293,10 +293,10 @@ fn moving_below_its_minimum() -> World {
 #[test]
 fn no_replica_stays_eligible_while_a_cancellation_lets_the_leader_commit_without_it() {
     let mut w = moving_below_its_minimum();
+    // The new replica does not raise the minimum, so the leader commits with these two.
     w.isr("t", 0, &[1, 3]);
-    assert_eq!(numbers(w.partition("t", 0).elr()), [2]);
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
     assert!(w.partition("t", 0).elr().is_empty());
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::InvalidReplicaAssignment);
 
     let mut w = moving_below_its_minimum();
     assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);

@@ -133,8 +133,9 @@ impl CommandContext<'_> {
         }
 
         self.balancer.growth.blockers = blockers;
-        let has_steps = !steps.is_empty();
+        let is_busy = !steps.is_empty()
+            || self.image().management().moves().keys().any(|key| topics.contains(&key.0));
         self.start_beside_plan(steps, states);
-        has_steps || self.image().management().moves().keys().any(|key| topics.contains(&key.0))
+        is_busy
     }
 }
