@@ -331,7 +331,7 @@ impl Log {
         self.recent.push(base_offset, last, pos);
         self.end = last + 1;
         self.verifications.appended(header);
-        if let Some(txn) = self.producers.apply(header, base_offset, marker) {
+        if let Some(txn) = self.producers.apply_at(header, base_offset, marker, Some(now.wall_ms)) {
             active.note_txn(paths, &txn)?;
         }
         Ok(())

@@ -1,6 +1,9 @@
 //! What a log remembers of idempotent and transactional producers (`ProducerStateManager.java`,
 //! `ProducerAppendInfo.java`, KIP-98): the last five batches of each, for duplicates; its epoch;
 //! its open transaction. Pure: `snapshot` gives the bytes, `recovery` reads and replays.
+//!
+//! Kafka expires a producer by its last timestamp alone, which the client chooses. Here its last
+//! append must be as old, or a producer of old records would be forgotten before it retries.
 
 mod aborted;
 mod marker;
@@ -124,9 +127,24 @@ impl ProducerEntry {
     fn is_open(&self, epoch: i16) -> bool {
         self.txn_first_offset.is_some() && self.epoch == epoch
     }
+}
 
-    fn expired(&self, now_ms: i64, after_ms: i64) -> bool {
-        self.txn_first_offset.is_none() && now_ms.saturating_sub(self.last_timestamp) >= after_ms
+/// A producer, and what its snapshot omits.
+#[derive(Debug, Clone)]
+struct Tracked {
+    entry: ProducerEntry,
+    /// When this replica appended its last batch, at the latest; `None` if that is unknown.
+    appended_ms: Option<i64>,
+}
+
+impl Tracked {
+    fn new(entry: ProducerEntry) -> Box<Self> {
+        Box::new(Self { entry, appended_ms: None })
+    }
+
+    fn is_expired(&self, now_ms: i64, after_ms: i64) -> bool {
+        let active_ms = self.entry.last_timestamp.max(self.appended_ms.unwrap_or(i64::MIN));
+        self.entry.txn_first_offset.is_none() && now_ms.saturating_sub(active_ms) >= after_ms
     }
 }
 
@@ -168,7 +186,7 @@ pub struct OpenTxn {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Producers {
     /// Boxed: every append searches the tree, whose nodes would otherwise span 30 cache lines.
-    by_id: BTreeMap<i64, Box<ProducerEntry>>,
+    by_id: BTreeMap<i64, Box<Tracked>>,
     /// Open transactions: first offset to producer.
     ongoing: BTreeMap<Offset, i64>,
     /// Ended transactions whose marker may not be replicated: first offset to marker.
@@ -186,7 +204,7 @@ pub(super) struct Producers {
 
 impl Producers {
     pub(super) fn iter(&self) -> impl Iterator<Item = (i64, &ProducerEntry)> {
-        self.by_id.iter().map(|(id, e)| (*id, &**e))
+        self.by_id.iter().map(|(id, e)| (*id, &e.entry))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -194,11 +212,11 @@ impl Producers {
     }
 
     pub(super) fn get(&self, id: i64) -> Option<&ProducerEntry> {
-        self.by_id.get(&id).map(Box::as_ref)
+        self.by_id.get(&id).map(|tracked| &tracked.entry)
     }
 
     pub(super) fn epoch_of(&self, id: i64) -> Option<i16> {
-        self.by_id.get(&id).map(|e| e.epoch)
+        self.get(id).map(|e| e.epoch)
     }
 
     /// Takes in an entry of a snapshot.
@@ -206,7 +224,7 @@ impl Producers {
         if let Some(first) = entry.txn_first_offset {
             self.ongoing.insert(first, id);
         }
-        self.by_id.insert(id, Box::new(entry));
+        self.by_id.insert(id, Tracked::new(entry));
     }
 
     /// Whether a batch that a client or coordinator sent may be appended: `Some` is the batch
@@ -270,7 +288,7 @@ impl Producers {
         origin: Origin,
     ) -> Result<(), LogError> {
         let producer_id = h.producer_id;
-        let Some(entry) = self.by_id.get(&producer_id) else { return Ok(()) };
+        let Some(entry) = self.get(producer_id) else { return Ok(()) };
         let strict = match origin {
             Origin::Marker { transaction_version } => transaction_version >= 2,
             Origin::Client(_) | Origin::Group(_) => false,
@@ -294,7 +312,7 @@ impl Producers {
     /// # Errors
     /// `ProducerFenced` if a newer epoch is known.
     pub(super) fn has_open(&self, producer_id: i64, epoch: i16) -> Result<bool, LogError> {
-        match self.by_id.get(&producer_id) {
+        match self.get(producer_id) {
             Some(e) if epoch < e.epoch => {
                 Err(LogError::ProducerFenced { producer_id, known: e.epoch, actual: epoch })
             }
@@ -305,7 +323,7 @@ impl Producers {
     /// The open transactions, oldest first.
     pub(super) fn open(&self) -> impl Iterator<Item = OpenTxn> {
         self.ongoing.iter().filter_map(|(first_offset, producer_id)| {
-            let entry = self.by_id.get(producer_id)?;
+            let entry = self.get(*producer_id)?;
             Some(OpenTxn {
                 producer_id: *producer_id,
                 producer_epoch: entry.epoch,
@@ -323,6 +341,17 @@ impl Producers {
         base_offset: Offset,
         marker: Option<Marker>,
     ) -> Option<CompletedTxn> {
+        self.apply_at(h, base_offset, marker, None)
+    }
+
+    /// As [`Self::apply`], for a batch that was appended at `appended_ms`.
+    pub(super) fn apply_at(
+        &mut self,
+        h: &BatchHeader,
+        base_offset: Offset,
+        marker: Option<Marker>,
+        appended_ms: Option<i64>,
+    ) -> Option<CompletedTxn> {
         let last_offset = base_offset.saturating_add(i64::from(h.last_offset_delta));
         self.map_end = last_offset.saturating_add(1);
         if !h.has_producer_id() {
@@ -331,8 +360,10 @@ impl Producers {
         if h.is_control() {
             return self.end_txn(h, base_offset, marker?);
         }
-        let fresh = || Box::new(ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp));
-        let entry = self.by_id.entry(h.producer_id).or_insert_with(fresh);
+        let fresh = || Tracked::new(ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp));
+        let tracked = self.by_id.entry(h.producer_id).or_insert_with(fresh);
+        tracked.appended_ms = appended_ms;
+        let entry = &mut tracked.entry;
         entry.set_epoch(h.producer_epoch);
         entry.last_timestamp = h.max_timestamp;
         entry.push(SeenBatch {
@@ -350,8 +381,8 @@ impl Producers {
 
     fn end_txn(&mut self, h: &BatchHeader, offset: Offset, marker: Marker) -> Option<CompletedTxn> {
         let producer_id = h.producer_id;
-        let fresh = || Box::new(ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp));
-        let entry = self.by_id.entry(producer_id).or_insert_with(fresh);
+        let fresh = || Tracked::new(ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp));
+        let entry = &mut self.by_id.entry(producer_id).or_insert_with(fresh).entry;
         entry.set_epoch(h.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
         entry.last_timestamp = h.max_timestamp;
@@ -391,7 +422,7 @@ impl Producers {
     }
 
     pub(super) fn expire(&mut self, now_ms: i64, after_ms: i64) {
-        self.by_id.retain(|_, e| !e.expired(now_ms, after_ms));
+        self.by_id.retain(|_, e| !e.is_expired(now_ms, after_ms));
     }
 
     pub(super) fn clear_at(&mut self, offset: Offset) {

@@ -219,3 +219,34 @@ fn a_batch_of_an_ended_transaction_is_not_acknowledged_again() {
     assert!(matches!(check(&p, &data(0)), Err(LogError::OutOfOrderSequence { last: 5, .. })));
     assert!(check(&p, &data(3)).unwrap().is_some());
 }
+
+#[test]
+fn a_producer_of_old_records_is_remembered_for_a_day_after_its_append() {
+    use crate::log::{
+        LogConfig, Recovery,
+        fixture::{append, at, dir, new_log, open, sim},
+    };
+    const DAY: i64 = 86_400_000;
+    const TODAY: i64 = 20_000 * DAY;
+
+    for event in ["nothing", "restart", "reload"] {
+        let (fs, config) = (sim(1), LogConfig::default());
+        fs.set_time_ms(TODAY);
+        let mut log = new_log(&fs, &config);
+        append(&mut log, &Batch::of(1, 9, TODAY - 8 * DAY).by(7, 0, 0), TODAY).unwrap();
+        if event == "restart" {
+            log.close_clean(at(TODAY)).unwrap();
+            drop(log);
+            log = open(&dir(&fs), &config, Recovery::Clean).unwrap();
+        }
+        if event != "nothing" {
+            log.producer(7, at(TODAY)).unwrap();
+            log.reload_producers(at(TODAY)).unwrap();
+        }
+
+        for (now, is_known) in [(at(TODAY + DAY - 1), true), (at(TODAY + DAY), false)] {
+            log.expire_producers(now);
+            assert_eq!(log.producer(7, now).unwrap().is_some(), is_known, "{event}");
+        }
+    }
+}

@@ -79,15 +79,30 @@ impl Log {
         if producers.iter().any(|(_, entry)| entry.coordinator_epoch >= 0) {
             producers.markers_unknown_below = from;
         }
-        producers.expire(now.wall_ms, self.config.producer_id_expiration_ms);
         self.producers = producers;
+        self.date_producers(now);
+        self.producers.expire(now.wall_ms, self.config.producer_id_expiration_ms);
         if mutant(Mutant::DedupeLostOnRestart) {
             self.producers = Producers::default();
             return Ok(());
         }
         self.replay(from, at_most)?;
+        self.date_producers(now);
         self.producers.has_seen_holes = self.segments.iter().any(|s| !s.holes().is_empty());
         self.store_taints().map(drop)
+    }
+
+    /// Snapshots and batches lack the time of an append, so the last change of the segment stands
+    /// in for it. Without that, only the producer's timestamp counts.
+    fn date_producers(&mut self, now: Now) {
+        let paths = SegmentPaths::of(&self.dir, &self.tp);
+        for tracked in self.producers.by_id.values_mut().filter(|t| t.appended_ms.is_none()) {
+            let Some(last) = tracked.entry.batches().last() else { continue };
+            let after = self.segments.partition_point(|s| s.base <= last.last_offset);
+            let segment = self.segments[..after].last_mut();
+            let changed_ms = segment.and_then(|segment| segment.appended_ms(paths).ok());
+            tracked.appended_ms = changed_ms.map(|ms| ms.min(now.wall_ms));
+        }
     }
 
     /// Returns whether a snapshot may be written. While a full disk keeps a tainted hole from being
