@@ -7,12 +7,15 @@ use std::{
 };
 
 use rdkafka::{
-    Message as _,
+    Message as _, Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer as _},
+    error::RDKafkaErrorCode,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::Node;
+use vltava_app::wire::api::topics::DeleteTopicsRequest;
+
+use crate::harness::{Node, eventually};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -144,4 +147,34 @@ fn a_regular_expression_finds_topics_that_come_later() {
     poll_until("one topic", &[&member], &mut seen, |_, s| sizes(s) == [1]);
     node.create("r2", 2);
     poll_until("two topics", &[&member], &mut seen, |_, s| sizes(s) == [3]);
+}
+
+#[test]
+fn a_member_cannot_commit_its_old_offset_to_a_recreated_topic() {
+    let node = Node::alone(QUICK);
+    node.create("t", 1);
+    node.send("t", 0, 50);
+    let member = node.member("classic", &["t"]);
+    poll_until("all is read", &[&member], &mut BTreeSet::new(), |seen, _| seen.len() == 50);
+    let commit = |client: &BaseConsumer, offset| {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_offset("t", 0, Offset::Offset(offset)).unwrap();
+        client.commit(&list, CommitMode::Sync).map_err(|e| e.rdkafka_error_code())
+    };
+    commit(&member, 50).unwrap();
+
+    node.call(&DeleteTopicsRequest { topic_names: vec!["t".to_owned()], ..Default::default() }, 5);
+    eventually("it is deleted", || {
+        node.metadata().unwrap().topics.iter().all(|t| t.name.as_deref() != Some("t"))
+    });
+    node.create("t", 1);
+    node.send("t", 0, 10);
+
+    assert_eq!(commit(&member, 50), Err(Some(RDKafkaErrorCode::OffsetOutOfRange)));
+    eventually("the member commits what it can have read", || {
+        member.poll(Duration::from_millis(20));
+        commit(&member, 10).is_ok()
+    });
+    let tool: BaseConsumer = node.client().set("group.id", "empty").create().unwrap();
+    commit(&tool, 50).unwrap();
 }

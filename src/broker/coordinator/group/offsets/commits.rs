@@ -133,6 +133,18 @@ impl Offsets {
 }
 
 impl Shard {
+    /// Whether `group` has an offset above 0 in this very topic, not an earlier one of its name.
+    pub(crate) fn has_progress(
+        &self,
+        group: &str,
+        topic: &CommitTopic,
+        partition: PartitionId,
+    ) -> bool {
+        let key = (Arc::clone(&topic.name), partition);
+        let stored = self.offsets.groups.get(group).and_then(|offsets| offsets.get(&key));
+        stored.is_some_and(|value| value.topic_id == topic.topic_id && value.offset > 0)
+    }
+
     pub(crate) fn commit(&mut self, token: Token, call: &CommitCall, ctx: &mut GroupContext<'_>) {
         let accepted = match self.groups.get_mut(&call.group) {
             Some(group) => group.accept_commit(call, ctx),

@@ -11,6 +11,7 @@ pub(crate) mod classic;
 pub(crate) mod consumer;
 pub(crate) mod find;
 pub(crate) mod offsets;
+mod recreated;
 pub(crate) mod share;
 pub(crate) mod share_offsets;
 pub(crate) mod streams;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Names, OFFSETS_TOPIC, TopicNames, text};
+use super::{Names, OFFSETS_TOPIC, TopicNames, recreated, text};
 use crate::{
     base::{ErrorCode, PartitionId, Uuid},
     coordinator::{
@@ -41,7 +41,9 @@ pub(crate) async fn offset_commit(
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let names = Names { image: broker.image(), caller, operation: Operation::Read };
-    broker.groups.offset_commit(request, caller.version, &names).await
+    let mut commit = Commit::new(request, caller.version, &names);
+    recreated::reject_stale(broker, &mut commit.call, &mut commit.topics).await;
+    broker.groups.commit_offsets(commit).await
 }
 
 /// OffsetFetch.
@@ -87,7 +89,10 @@ impl Coordinators {
         version: i16,
         names: &dyn TopicNames,
     ) -> OffsetCommitResponse {
-        let mut commit = Commit::new(request, version, names);
+        self.commit_offsets(Commit::new(request, version, names)).await
+    }
+
+    async fn commit_offsets(&self, mut commit: Commit) -> OffsetCommitResponse {
         let reply = match commit.take_call() {
             Some(call) => {
                 let result = self.call(self.partition_of(&call.group), Call::Commit(call)).await;
@@ -144,6 +149,9 @@ impl Coordinators {
 /// Codes for partitions, in the order of the request; `None` while the group is to decide.
 pub(super) type Codes = Vec<(PartitionId, Option<ErrorCode>)>;
 
+/// Topics in the order of the request, with the results already known.
+pub(super) type Topics = Vec<(String, Uuid, Codes)>;
+
 /// Sorts the partitions of a topic into those that can be committed, and those that get a result at
 /// once, because the topic may not be seen or does not have them.
 pub(super) fn sort(
@@ -185,7 +193,7 @@ pub(super) fn decided(
 #[derive(Debug)]
 struct Commit {
     call: CommitCall,
-    topics: Vec<(String, Uuid, Codes)>,
+    topics: Topics,
 }
 
 impl Commit {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::{
     Names, OFFSETS_TOPIC, TopicNames,
-    offsets::{Codes, decided, sort},
-    text,
+    offsets::{Topics, decided, sort},
+    recreated, text,
 };
 use crate::{
     base::{ErrorCode, PartitionId, Uuid},
@@ -52,7 +52,8 @@ pub(crate) fn txn_offset_commit(
         };
         let names =
             Names { image: broker.image(), caller: &caller, operation: acls::Operation::Read };
-        let (call, topics) = commit_call(request, caller.version, &names);
+        let (mut call, mut topics) = commit_call(request, caller.version, &names);
+        recreated::reject_stale(&broker, &mut call, &mut topics).await;
         let reply = commit(&broker, &writer, call).await;
         let reply = reply.unwrap_or_else(CommitReply::error);
         caller.chunks(&response(topics, &reply, caller.version))
@@ -96,9 +97,6 @@ async fn admission(
     let found = found.pop().unwrap_or_else(|| Err(ApiError::from(ErrorCode::NetworkException)));
     found.map_err(|error| error.code)
 }
-
-/// Topics in the order of the request, with the results already known.
-type Topics = Vec<(String, Uuid, Codes)>;
 
 /// What the group is to commit; without topics if nothing is left.
 fn commit_call(
