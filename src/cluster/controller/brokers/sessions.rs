@@ -52,6 +52,8 @@ pub(in crate::controller) struct Sessions {
     is_in_doubt: bool,
     /// Mirror topics that were deleted, and the metadata offset at which that is committed.
     removed_copies: BTreeMap<Uuid, Offset>,
+    /// The metadata offset up to which earlier controllers decided.
+    inherited: Offset,
 }
 
 impl Sessions {
@@ -62,6 +64,7 @@ impl Sessions {
             grace_until: Mono(0),
             is_in_doubt: false,
             removed_copies: BTreeMap::new(),
+            inherited: -1,
         }
     }
 
@@ -70,6 +73,7 @@ impl Sessions {
     /// old one ended with the process before.
     pub(in crate::controller) fn of(image: &Image, settings: &Settings, now: Mono) -> Self {
         let mut sessions = Self::new(settings.session_timeout_ms);
+        sessions.inherited = image.position.offset;
         for b in image.brokers().iter() {
             sessions.by_broker.insert(
                 b.id,
@@ -267,6 +271,11 @@ impl Sessions {
         let applied = image.brokers().iter().map(|b| self.applied_by(b.id)).min();
         self.removed_copies.retain(|_, offset| applied.is_some_and(|applied| applied < *offset));
         self.removed_copies.insert(id, image.position.offset + 1);
+    }
+
+    /// Whether `broker` may have missed a deletion by an earlier controller, which left no trace.
+    pub(in crate::controller) fn may_lack_inherited(&self, broker: NodeId) -> bool {
+        self.applied_by(broker) < self.inherited
     }
 
     /// Whether `broker` may still have the deleted mirror topic `id`, also from before a move. If it

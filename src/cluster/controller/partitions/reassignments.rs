@@ -374,7 +374,31 @@ impl CommandContext<'_> {
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
         let target: Vec<NodeId> = target.iter().map(|id| NodeId(*id)).collect();
+        self.check_no_old_log(topic, p, &target)?;
         Ok(self.change_to(topic, number, p, &target, &|n| self.default_dir(n)))
+    }
+
+    /// A fenced broker may not have learned that it lost this replica, and would resume its old log.
+    /// Tombstones are kept only for assigned replicas, so deleted keys would return.
+    fn check_no_old_log(
+        &self,
+        topic: &Topic,
+        p: &PartitionRegistration,
+        target: &[NodeId],
+    ) -> Result<(), ApiError> {
+        let is_fenced = |n: NodeId| self.image().brokers().get(n).is_some_and(|b| b.fenced);
+        let Some(broker) = target.iter().find(|n| !p.has_replica(**n) && is_fenced(**n)) else {
+            return Ok(());
+        };
+        if !self.is_compacted(&self.image().configs().topic(&topic.name)) {
+            return Ok(());
+        }
+        let text = format!(
+            "Broker {broker} is fenced, and may have an old replica of the compacted topic '{}' \
+             with keys that were deleted since. Start the broker first.",
+            topic.name
+        );
+        Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text))
     }
 
     fn change_to(

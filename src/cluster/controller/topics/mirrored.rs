@@ -19,7 +19,12 @@ pub(in crate::controller) fn origin(configs: &Properties) -> Result<Option<Origi
 
 impl CommandContext<'_> {
     /// The id of a new copy, whose replicas will be `placed`.
-    pub(super) fn copied_id(&self, origin: &Origin, placed: &[Placed]) -> Result<Uuid, ApiError> {
+    pub(super) fn copied_id(
+        &self,
+        origin: &Origin,
+        configs: &Properties,
+        placed: &[Placed],
+    ) -> Result<Uuid, ApiError> {
         if self.image().configs().value(&ConfigResource::all_brokers(), STAGE).is_none() {
             let text = format!("{ORIGIN} is set by vltava mirror, and this cluster has no mirror.");
             return Err(ApiError::new(ErrorCode::InvalidConfig, text));
@@ -38,11 +43,21 @@ impl CommandContext<'_> {
             let text = format!("The deleted topic '{name}' has the id {id}: purge it first.");
             return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
-        let mut brokers = placed.iter().flat_map(|(replicas, _)| replicas);
-        if let Some(broker) = brokers.find(|broker| self.sessions.may_have_copy(id, **broker)) {
+        let brokers = || placed.iter().flat_map(|(replicas, _)| replicas);
+        if let Some(broker) = brokers().find(|broker| self.sessions.may_have_copy(id, **broker)) {
             let text = format!(
                 "Broker {broker} has not yet deleted the previous copy. If it is down, start it or \
                  unregister it."
+            );
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
+        }
+        // Without compaction an earlier copy has the same records, so only these topics wait.
+        if let Some(broker) = brokers().find(|broker| self.sessions.may_lack_inherited(**broker))
+            && self.is_compacted(configs)
+        {
+            let text = format!(
+                "Broker {broker} may have an earlier copy with keys that were deleted since. If it \
+                 is down, start it or unregister it."
             );
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }

@@ -129,7 +129,7 @@ impl CommandContext<'_> {
         self.check_partition_limit(&t.name, placed.len(), *validated)?;
         let origin = mirrored::origin(&configs)?;
         let mut id = match &origin {
-            Some(origin) => self.copied_id(origin, &placed)?,
+            Some(origin) => self.copied_id(origin, &configs, &placed)?,
             None => self.draw_topic_id(),
         };
         if mutant(Mutant::TopicIdReused) {
@@ -238,6 +238,17 @@ impl CommandContext<'_> {
                 result.configs = self.shown_configs(&configs, result.replication_factor);
             }
         }
+    }
+
+    /// Whether a topic with these `configs` is compacted, if only by the brokers' default.
+    pub(super) fn is_compacted(&self, configs: &Properties) -> bool {
+        let compacts = |policy: &str| policy.contains("compact");
+        if let Some(policy) = configs.get("cleanup.policy") {
+            return compacts(policy);
+        }
+        let cluster = self.image().configs().keys_of(&ConfigResource::all_brokers());
+        let all = self.settings.schema.effective_topic(configs, &cluster);
+        all.iter().any(|e| e.name == "cleanup.policy" && e.value.as_deref().is_some_and(compacts))
     }
 
     fn shown_configs(&self, configs: &Properties, factor: i32) -> Vec<pb::CreatableTopicConfig> {
