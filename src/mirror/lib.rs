@@ -11,6 +11,7 @@
 //! * [`promotion`]: when a planned switch may happen, by [`compare`]. [`fence`] stops the source's producers.
 //!   [`durability`] syncs the copy.
 //! * [`ending`]: how a copy becomes a cluster of its own. [`transactions`] ends what is open.
+//! * [`unused`]: whether a cluster may become a mirror.
 //! * [`watch`]: what remains to do afterwards.
 //! * [`state`]: its state in the brokers' configs. [`shortfalls`] stores there what the copy lacks.
 //!
@@ -57,6 +58,7 @@ mod shortfalls;
 pub mod source;
 pub mod state;
 mod transactions;
+pub mod unused;
 mod view;
 pub mod watch;
 

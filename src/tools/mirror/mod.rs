@@ -16,7 +16,7 @@ use vltava_mirror::{
     fence::Fence,
     named, plan, promotion, schemas, source,
     state::{self, SOURCE_ID, change, mirror},
-    topic_count,
+    topic_count, unused,
 };
 
 use self::{
@@ -94,6 +94,10 @@ struct Create {
     /// Do not add the schema registry's topic to --topics.
     #[arg(long, requires = "topics")]
     without_schemas: bool,
+    /// Mirror into a cluster that producers have used. After the switch, records can be lost if
+    /// one of them writes to a mirrored topic without a restart, or with its transactional id.
+    #[arg(long)]
+    allow_used_cluster: bool,
 }
 
 #[derive(Debug, Args)]
@@ -204,6 +208,15 @@ async fn create(here: &mut Admin, a: &Create) -> Result<String, AdminError> {
             "these topics have no topic id at the source, so they cannot be mirrored: {}. Set \
              inter.broker.protocol.version to 2.8 or later there, or exclude them with --topics",
             named(&plan.without_id)
+        )));
+    }
+    if !a.allow_used_cluster
+        && let Some(evidence) = unused::evidence_of_use(here, &known).await?
+    {
+        return Err(AdminError::Usage(format!(
+            "this cluster is in use: {evidence}. Its producers may share their ids with those of \
+             the source, so their records could be dropped as duplicates. Use a new cluster, or \
+             add --allow-used-cluster and keep these producers away from the mirrored topics"
         )));
     }
     let stage = Stage::Copying.text().to_owned();

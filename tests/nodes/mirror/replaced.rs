@@ -314,3 +314,18 @@ fn the_way_back_of_the_manual_saves_the_records_that_were_never_mirrored() {
     assert_eq!(read(old.client(), "orders", 3, 39).len(), 39);
     assert_eq!(contents(old, 12), contents(new, 12));
 }
+
+#[test]
+fn a_cluster_that_producers_have_used_becomes_a_mirror_only_on_request() {
+    let clusters = clusters(1, 1, "");
+    let [source, copy] = [1, 2].map(|id| clusters.node(id));
+    source.create("orders", 1);
+    copy.create("own", 3);
+    super::send(&super::producer(copy), "own", 3);
+    let create = format!("create --source {}", source.address());
+
+    let output = refused(copy, &create);
+
+    assert!(output.contains("producers have written to own"), "{output}");
+    done(copy, &format!("mirror {create} --allow-used-cluster"));
+}

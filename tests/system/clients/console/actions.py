@@ -125,7 +125,7 @@ def refusals(s: Session) -> None:
     try:
         source.format().start()
         Session(s.visit, source).tool("topics --create --topic copied")
-        s.tool(f"mirror create --source {source.bootstrap} --topics copied")
+        s.tool(f"mirror create --source {source.bootstrap} --topics copied --allow-used-cluster")
         until(lambda: "copied" in s.tool("topics --list"), 30, "the mirror creates the topic", pause=0.2)
         for form in ["empty-topic", "configure-topic"]:
             s.browser.open(f"{s.home}do/{form}?topic=copied&partitions=2")
