@@ -36,9 +36,8 @@ pub async fn evidence_of_use(
         return Ok(Some(format!("idempotent producers have written to {}", named(&topics))));
     }
 
-    let mut gaps = Default::default();
     let listed = cluster.call_coordinators(&ListTransactionsRequest::default()).await?;
-    let states = listed.accept(&mut gaps).into_values().flat_map(|r| r.transaction_states);
+    let states = listed.complete()?.into_values().flat_map(|r| r.transaction_states);
     let ids: Vec<String> = states.map(|state| state.transactional_id).collect();
     Ok((!ids.is_empty()).then(|| format!("it has the transactional ids {}", named(&ids))))
 }

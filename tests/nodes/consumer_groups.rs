@@ -163,7 +163,14 @@ fn a_member_cannot_commit_its_old_offset_to_a_recreated_topic() {
     };
     commit(&member, 50).unwrap();
 
-    node.call(&DeleteTopicsRequest { topic_names: vec!["t".to_owned()], ..Default::default() }, 5);
+    node.call(
+        &DeleteTopicsRequest {
+            topic_names: vec!["t".to_owned()],
+            timeout_ms: 30_000,
+            ..Default::default()
+        },
+        5,
+    );
     eventually("it is deleted", || {
         node.metadata().unwrap().topics.iter().all(|t| t.name.as_deref() != Some("t"))
     });
