@@ -125,3 +125,41 @@ fn a_recreated_mirror_topic_waits_for_the_brokers_that_get_its_replicas() {
     assert!(rejection.contains("Broker 3"), "it may have had a replica earlier");
     assert_eq!(w.create_with(topic(&[1])).0, ErrorCode::None);
 }
+
+#[test]
+fn a_compacted_mirror_topic_waits_for_a_broker_that_the_next_controller_has_not_heard() {
+    let mut w = World::with(true, &[1, 2]);
+    w.set("", STAGE, "copying");
+    let topic = |name, id, policy| {
+        let origin = format!("{}/0/0", Uuid([id; 16]));
+        assigned(name, &[&[1, 2]], &[(ORIGIN, &origin), ("cleanup.policy", policy)])
+    };
+    assert_eq!(w.create_with(topic("t", 5, "compact")).0, ErrorCode::None);
+    let topic_ids = vec![vec![5; 16].into()];
+    w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+
+    w.activate_from_snapshot();
+    w.beat(1);
+
+    assert!(w.create_with(topic("t", 5, "compact")).1.unwrap().contains("Broker 2"));
+    assert_eq!(w.create_with(topic("plain", 6, "delete")).0, ErrorCode::None);
+    w.beat(2);
+    assert_eq!(w.create_with(topic("t", 5, "compact")).0, ErrorCode::None);
+}
+
+#[test]
+fn a_compacted_replica_is_not_assigned_to_a_broker_that_may_have_an_old_log() {
+    let mut w = World::with(true, &[1, 2]);
+    w.create_keys("t", &[&[1]], &[("cleanup.policy", "compact")]);
+    w.create("plain", &[&[1]]);
+    w.live(20_000, &[1]);
+
+    for (topic, replicas) in [("t", vec![1]), ("plain", vec![1, 2])] {
+        w.reassign(topic, 0, Some(&[1, 2]));
+        assert_eq!(numbers(&w.partition(topic, 0).replicas), replicas, "{topic}");
+    }
+
+    w.beat(2);
+    w.reassign("t", 0, Some(&[1, 2]));
+    assert_eq!(numbers(w.partition("t", 0).adding()), [2]);
+}
