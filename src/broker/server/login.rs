@@ -18,6 +18,7 @@ use crate::{
         oauth::claim::{self, Claim},
         sasl::{ListenerSasl, Mechanism},
     },
+    metadata::credentials::ScramMechanism,
     net::{ConnInfo, nonce},
     security::{
         audit::Attempt,
@@ -100,6 +101,8 @@ struct State {
     ends: Option<Instant>,
     /// The id of the delegation token that admitted them.
     token_id: Option<String>,
+    /// The SCRAM user whose deletion ends the connection.
+    scram_user: Option<String>,
     /// For the audit log.
     attempt: Attempt,
     listener: Arc<str>,
@@ -138,6 +141,7 @@ impl Login {
             admitted: None,
             ends: None,
             token_id: None,
+            scram_user: None,
             attempt: Attempt::default(),
             listener: Arc::clone(&conn.listener),
             peer: conn.peer.ip(),
@@ -262,11 +266,25 @@ impl State {
         Ok(Step::Respond(outcome))
     }
 
-    /// Whether the connection's delegation token was expired early, as after a leak.
+    /// Whether the connection's delegation token was expired early, or its SCRAM user was deleted.
+    /// A new password or mechanism revokes nothing, so that a rotation causes no outage.
     fn is_revoked(&self, node: &dyn Admin) -> bool {
-        self.token_id.as_ref().is_some_and(|id| {
+        let is_expired = |id: &str| {
             node.image().tokens().get(id).is_none_or(|token| token.expires_ms <= node.now_ms())
-        })
+        };
+        let is_deleted = |user: &str| {
+            let image = node.image();
+            ScramMechanism::ALL.into_iter().all(|by| image.scram().get(user, by).is_none())
+        };
+        self.token_id.as_deref().is_some_and(is_expired)
+            || self.scram_user.as_deref().is_some_and(is_deleted)
+    }
+
+    /// Whether `user` is how this node connects to other brokers. Those connections outlive the
+    /// user, so that a mistaken deletion stops no replication and can be undone.
+    fn is_own_user(&self, node: &dyn Admin, user: &str) -> bool {
+        *self.listener == *node.settings().inter_broker_listener
+            && self.opts.logins.values().any(|login| login.user == user)
     }
 
     /// Whether a client that is in logs in once more. Where logins do not end, SaslHandshake is
@@ -395,6 +413,10 @@ impl State {
         let lasts = self.opts.lasts.get(&mechanism).copied().into_iter().chain(shown).min();
         self.known = Some(identity.principal.clone());
         self.token_id = self.attempt.user.clone().filter(|_| identity.by_token);
+        let by_password = !identity.by_token
+            && matches!(mechanism, Mechanism::ScramSha256 | Mechanism::ScramSha512);
+        self.scram_user =
+            self.attempt.user.clone().filter(|user| by_password && !self.is_own_user(node, user));
         self.admitted = Some(identity);
         self.phase = Phase::Done;
         self.ends = lasts.map(|lasts| Instant::now() + lasts);

@@ -334,16 +334,29 @@ async fn users_do_what_rules_allow_on_every_broker() {
     };
     let gone = root.call(&DeleteAclsRequest { filters: vec![filter] }, 3).await;
     assert_eq!(gone.filter_results[0].matching_acls.len(), 4);
+    // A new password leaves her connections open, so they show the loss of her ACLs.
+    root.enrol("alice", "rotated").await;
+    for (node, alice) in cluster.nodes.iter().zip(&mut sees) {
+        let mut left = 100;
+        while enter(node).await.is_ok() || !alice.topics().await.is_empty() {
+            left -= 1;
+            assert!(left > 0, "revoked on every broker within a second");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     let deletions = vec![ScramCredentialDeletion { name: "alice".to_owned(), mechanism: 1 }];
     let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
     assert_eq!(root.call(&request, 0).await.results[0].error_code, ErrorCode::None);
     for (node, alice) in cluster.nodes.iter().zip(&mut sees) {
         let mut left = 100;
-        while !alice.topics().await.is_empty() || enter(node).await.is_ok() {
+        let request = || encode_request(0, None, &MetadataRequest::default(), 12).unwrap();
+        while alice.0.call(request()).await.is_ok() {
             left -= 1;
-            assert!(left > 0, "revoked on every broker within a second");
+            assert!(left > 0, "her connection to every broker ends within a second");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+        assert!(Person::enter(node, login("alice", "rotated")).await.is_err());
     }
 }
 
