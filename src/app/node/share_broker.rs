@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, FutureExt as _};
+use tokio::sync::Semaphore;
 
 use crate::{
     base::PartitionId,
@@ -155,11 +156,12 @@ impl DeadLetterQueues for LateBroker {
         key: ShareKey,
         leader_epoch: i32,
         letters: Vec<DeadLetters>,
+        permits: Arc<Semaphore>,
     ) -> BoxFuture<'static, ()> {
         let broker = self.get();
         async move {
             if let Some(broker) = broker {
-                dead_letters::put(&broker, &key, leader_epoch, letters).await;
+                dead_letters::put(&broker, &key, leader_epoch, letters, &permits).await;
             }
         }
         .boxed()

@@ -1,13 +1,14 @@
 //! Dead-letter queues of share groups (KIP-1191; `ShareGroupDLQStateManager`): records that a group
 //! is done with although nobody accepted them go to a topic that the group names. They wait for as
-//! long as an outage lasts, and the group's start offset with them. Only if the queue's configuration
-//! rejects them are they archived without a dead letter, which the broker's log says.
+//! long as the queue is unavailable or misconfigured, and the group's start offset with them. They
+//! are archived without a dead letter only if the group gives its queue up, or they are too large.
 //!
 //! A record may come twice, where a response was lost or the partition's leader changed meanwhile.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::{
     api::creation,
@@ -53,7 +54,7 @@ enum Failure {
     /// It will be so again.
     #[error("{0}")]
     Final(String),
-    /// It may be over soon.
+    /// Time or an operator can end it.
     #[error("{0}")]
     Passing(String),
     /// Keys and values cannot be read until the log is repaired.
@@ -85,12 +86,24 @@ struct Destination {
 }
 
 /// Carries records to the queue of their group; ends when they are there, or cannot get there.
-pub async fn put(broker: &Arc<Broker>, key: &ShareKey, epoch: i32, letters: Vec<DeadLetters>) {
+/// Each attempt takes one of `permits`, so that a queue that waits holds up no other.
+pub async fn put(
+    broker: &Arc<Broker>,
+    key: &ShareKey,
+    epoch: i32,
+    letters: Vec<DeadLetters>,
+    permits: &Semaphore,
+) {
     let mut left = VecDeque::from(letters);
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     let why = loop {
         let before = left.front().copied();
-        let why = match try_put(broker, key, epoch, &mut left).await {
+        let attempt = async {
+            // It is never closed.
+            let _permit = permits.acquire().await;
+            try_put(broker, key, epoch, &mut left).await
+        };
+        let why = match attempt.await {
             Ok(()) | Err(Failure::Left) => return,
             Err(Failure::Final(why)) => break why,
             Err(passing) => passing.to_string(),
@@ -173,7 +186,7 @@ async fn destination(
     let config =
         image.configs().value(&ConfigResource::topic(name), "errors.deadletterqueue.group.enable");
     if config != Some("true") {
-        return Err(Failure::Final(format!(
+        return Err(Failure::Passing(format!(
             "topic {name} does not accept dead letters: set \
              errors.deadletterqueue.group.enable=true"
         )));
@@ -206,13 +219,13 @@ fn check_name(name: &str, prefix: &str) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::Final(format!("{name} cannot be a dead-letter queue: {wrong}")))
+    Err(Failure::Passing(format!("{name} cannot be a dead-letter queue: {wrong}")))
 }
 
 /// Has the topic made, if that is allowed; the next attempt finds it.
 async fn make(broker: &Arc<Broker>, layers: &Layers, name: &str) -> Failure {
     if !layers.get::<bool>("errors.deadletterqueue.auto.create.topics.enable") {
-        return Failure::Final(format!(
+        return Failure::Passing(format!(
             "topic {name} does not exist: create it with errors.deadletterqueue.group.enable=true, \
              or set errors.deadletterqueue.auto.create.topics.enable=true for the cluster"
         ));
@@ -399,8 +412,8 @@ async fn produce(peer: &mut PeerClient, to: &Destination, batch: Bytes) -> Resul
     let message = result.and_then(|r| r.error_message).unwrap_or_default();
     match code {
         ErrorCode::None => Ok(()),
-        code if code.is_retriable() => Err(Failure::Passing(format!("{code} {message}"))),
-        code => Err(Failure::Final(format!("{code} {message}"))),
+        ErrorCode::MessageTooLarge => Err(Failure::Final(format!("{code} {message}"))),
+        _ => Err(Failure::Passing(format!("{code} {message}"))),
     }
 }
 
@@ -413,7 +426,7 @@ mod tests {
         assert!(check_name("dlq.orders", "dlq.").is_ok());
         assert!(check_name("orders", "").is_ok());
         for (name, prefix) in [("orders", "dlq."), ("__consumer_offsets", "")] {
-            assert!(matches!(check_name(name, prefix), Err(Failure::Final(_))), "{name}");
+            assert!(matches!(check_name(name, prefix), Err(Failure::Passing(_))), "{name}");
         }
     }
 

@@ -1,9 +1,10 @@
 //! Records that a share group is done with although nobody accepted them (KIP-1191): what a share
 //! partition gives to the group's dead-letter queue, and the way there. Synchronous.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use futures::future::BoxFuture;
+use tokio::sync::Semaphore;
 
 use crate::{base::Offset, coordinator::share_state::persister::ShareKey};
 
@@ -32,11 +33,13 @@ pub struct DeadLetters {
 /// The way to the dead-letter queues.
 pub trait DeadLetterQueues: Send + Sync + fmt::Debug {
     /// Carries records of a partition, which this broker leads in `leader_epoch`, to the queue of
-    /// the group. Ends when they are there, or cannot get there.
+    /// the group. Ends when they are there, or cannot get there. It holds one of `permits` while it
+    /// works, but not while it waits for the queue.
     fn put(
         &self,
         key: ShareKey,
         leader_epoch: i32,
         letters: Vec<DeadLetters>,
+        permits: Arc<Semaphore>,
     ) -> BoxFuture<'static, ()>;
 }

@@ -78,6 +78,8 @@ pub(super) struct Slot {
     pub(super) key: ShareKey,
     id: u64,
     pub(super) leader_epoch: i32,
+    /// Bounds the pieces that retry, and warn, while its dead-letter queue takes none.
+    carriers: Semaphore,
     pub(super) state: blocking::Mutex<State>,
 }
 
@@ -109,7 +111,7 @@ pub(super) struct Inner {
     pub(super) clock: Arc<dyn Clock>,
     queues: Arc<dyn DeadLetterQueues>,
     /// So many pieces go to dead-letter queues at a time: each reads a part of a log.
-    to_queues: Semaphore,
+    to_queues: Arc<Semaphore>,
     pub(super) runtime: Handle,
     sessions: Mutex<ShareSessions>,
     pub(super) acknowledged: AckCounts,
@@ -144,7 +146,7 @@ impl SharePartitions {
             settings,
             clock,
             queues,
-            to_queues: Semaphore::new(TO_QUEUES_MAX),
+            to_queues: Arc::new(Semaphore::new(TO_QUEUES_MAX)),
             runtime: Handle::current(),
             sessions: Mutex::new(ShareSessions::new(sessions_max)),
             acknowledged: AckCounts::default(),
@@ -306,6 +308,7 @@ impl Inner {
             key: key.clone(),
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             leader_epoch,
+            carriers: Semaphore::new(TO_QUEUES_MAX),
             state: blocking::Mutex::new(State {
                 role: Role::Loading,
                 waiting: Listeners::default(),
@@ -469,8 +472,9 @@ pub(super) fn member_error(code: ErrorCode) -> ErrorCode {
 /// Has records carried to the dead-letter queue, and is done with them then.
 async fn carry(inner: Arc<Inner>, slot: Arc<Slot>, letters: Vec<DeadLetters>) {
     // It is never closed.
-    let _permit = inner.to_queues.acquire().await;
-    inner.queues.put(slot.key.clone(), slot.leader_epoch, letters.clone()).await;
+    let _carrier = slot.carriers.acquire().await;
+    let permits = Arc::clone(&inner.to_queues);
+    inner.queues.put(slot.key.clone(), slot.leader_epoch, letters.clone(), permits).await;
     let mut state = slot.lock();
     if let Role::Active(partition) = &mut state.role {
         letters.iter().for_each(|letters| partition.letters_sent(letters));

@@ -77,41 +77,43 @@ async fn what_a_group_gives_up_is_in_its_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_that_may_not_be_one_holds_nothing_up() {
+async fn dead_letters_wait_until_their_queue_may_be_one() {
     let node = Node::alone("");
     node.create("dlq.plain", 1);
     let mut a = Member::of(&node, "a").await;
     let topic = make_shared(&mut a.raw, "orders", 1).await;
-    // A topic that was not meant for it; one whose name is not allowed; one that nobody makes.
-    for (n, queue) in (0..).zip(["dlq.plain", "other", "dlq.none"]) {
-        let key = [("errors.deadletterqueue.topic.name", Some(queue))];
-        assert_eq!(node.alter((requests::GROUP, GROUP), &key).error_code, ErrorCode::None);
+    let alter = |resource, key, value| {
+        assert_eq!(node.alter(resource, &[(key, value)]).error_code, ErrorCode::None);
+    };
+    let name_queue =
+        |queue| alter((requests::GROUP, GROUP), "errors.deadletterqueue.topic.name", queue);
+    let mut reject = async |n, queue, why| {
+        name_queue(Some(queue));
         append(&mut a.raw, "orders", Batch::of(1, 20, 0)).await;
         assert_eq!(a.fetch(topic, 1).await, [(n, n, 1)]);
         assert_eq!(a.say(topic, &[(n, n, &[REJECT])]).await, ErrorCode::None);
-        eventually("the end of it", || node.log().contains(&format!("first={n}")));
-    }
-    for why in [
-        "errors.deadletterqueue.group.enable=true",
-        "must start with dlq.",
-        "topic dlq.none does not exist",
-    ] {
-        assert!(node.log().contains(why), "{why}: {}", node.log());
-    }
-    assert!(a.finds_nothing(topic).await);
+        eventually(why, || node.log().contains(why));
+    };
 
-    // The cluster may be reconfigured while it runs.
-    let keys = [
-        ("errors.deadletterqueue.auto.create.topics.enable", Some("true")),
-        ("errors.deadletterqueue.topic.name.prefix", Some("oth")),
-    ];
-    assert_eq!(node.alter((4, ""), &keys).error_code, ErrorCode::None);
-    let key = [("errors.deadletterqueue.topic.name", Some("other"))];
-    assert_eq!(node.alter((requests::GROUP, GROUP), &key).error_code, ErrorCode::None);
-    append(&mut a.raw, "orders", Batch::of(1, 20, 0)).await;
-    assert_eq!(a.fetch(topic, 1).await, [(3, 3, 1)]);
-    assert_eq!(a.say(topic, &[(3, 3, &[REJECT])]).await, ErrorCode::None);
-    letters(&node, "other", 3..4);
+    reject(0, "dlq.plain", "does not accept dead letters").await;
+    alter((2, "dlq.plain"), "errors.deadletterqueue.group.enable", Some("true"));
+    letters(&node, "dlq.plain", 0..1);
+
+    reject(1, "dlq.none", "topic dlq.none does not exist").await;
+    alter((4, ""), "errors.deadletterqueue.auto.create.topics.enable", Some("true"));
+    eventually("the queue", || node.data.join("dlq.none-0").exists());
+    letters(&node, "dlq.none", 1..2);
+
+    reject(2, "other", "must start with dlq.").await;
+    alter((4, ""), "errors.deadletterqueue.topic.name.prefix", Some("oth"));
+    eventually("the queue", || node.data.join("other-0").exists());
+    letters(&node, "other", 2..3);
+    assert!(!node.log().contains("Archiving records"));
+
+    reject(3, "typo", "must start with oth").await;
+    name_queue(None);
+    eventually("the group gives its queue up", || node.log().contains("first=3"));
+    assert!(a.finds_nothing(topic).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,8 @@ keys! {
     /// Whether share consumers may renew the acquisition lock of a record.
     "share.renew.acknowledge.enable": boolean(true) => renew: bool;
     /// Dead-letter queue topic for records that a share group fails to process; none if empty.
-    /// Requires share.version 2.
+    /// Requires share.version 2. While the topic is missing or rejects them, the records wait and
+    /// hold the group's start offset; removing this key drops them.
     "errors.deadletterqueue.topic.name": string("") => dead_letter_topic: String;
     /// Whether record keys and values are also copied to the dead-letter queue.
     "errors.deadletterqueue.copy.record.enable": boolean(false) => copies_dead_letters: bool;
