@@ -486,3 +486,16 @@ fn the_mode_is_what_a_write_would_meet() {
     log.is_read_only = true;
     log.expect(&[("GET /mode", "", "READONLY"), ("GET /mode/s", "", "40409")]);
 }
+
+#[test]
+fn a_foreign_log_is_strictest_until_a_level_is_set() {
+    let mut log = Log::default();
+    log.store.note_foreign();
+    log.expect(&[
+        ("GET /config", "", "FULL_TRANSITIVE"),
+        ("POST /subjects/s/versions", INT, "'version':1"),
+        ("POST /subjects/s/versions", LONG, "the previous registry stored no level"),
+        ("PUT /config", "{'compatibility':'BACKWARD'}", "BACKWARD"),
+        ("POST /subjects/s/versions", LONG, "'version':2"),
+    ]);
+}

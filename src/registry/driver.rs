@@ -37,7 +37,7 @@ use crate::{
     sched::pool,
     security::audit::sanitize,
     store::Store,
-    subject, telemetry,
+    telemetry,
     throttle_driver::Throttle,
     validation::{Cache, Checker, Rejection},
     worker_driver,
@@ -104,6 +104,7 @@ impl State {
                 }
                 if !record.headers().any(|(key, _)| key == OWN_HEADER) {
                     self.foreign_ms = Some(header.max_timestamp);
+                    self.store.note_foreign();
                 }
             }
             (at.offset, at.last_epoch) = (header.next_offset(), header.partition_leader_epoch);
@@ -226,16 +227,12 @@ impl Registry {
 
     /// Confluent's `schema.compatibility.level` and its like are in no record.
     fn check_default_level(&self, state: &State) {
-        let has_level = |scope| {
-            let config = state.store.setting(Setting::Config, scope);
-            config.is_some_and(|config| config.contains_key("compatibilityLevel"))
-        };
-        if state.foreign_ms.is_some() && !has_level("") && !has_level(subject::GLOBAL) {
+        if state.store.lacks_level("") {
             self.warned_of_level.call_once(|| {
                 tracing::warn!(
                     "The schema registry's topic is from another registry, and has no default \
-                     compatibility level, so BACKWARD applies. If that registry's file set \
-                     another, run vltava schemas config --compatibility LEVEL"
+                     compatibility level, so FULL_TRANSITIVE applies. To set the level of that \
+                     registry's file, run vltava schemas config --compatibility LEVEL"
                 );
             });
         }

@@ -54,6 +54,8 @@ pub(crate) struct Store {
     lacks_end: bool,
     /// Other registries' bytes for a key. Each needs its own tombstone, or compaction revives it.
     spellings: OrdMap<Key, Vec<Vec<u8>>>,
+    /// Whether another registry has written to the log.
+    is_foreign: bool,
     /// The weight of all versions, settings and counters.
     bytes: usize,
 }
@@ -164,6 +166,20 @@ impl Store {
     /// The log has lost records at this point. The next counter shows whether they had ids.
     pub(crate) const fn note_gap(&mut self) {
         self.lacks_end = true;
+    }
+
+    /// Another registry has written a record.
+    pub(crate) const fn note_foreign(&mut self) {
+        self.is_foreign = true;
+    }
+
+    /// Whether the level of `subject` was in another registry's file, which no record shows.
+    pub(crate) fn lacks_level(&self, subject: &str) -> bool {
+        let has_level = |scope| {
+            let config = self.setting(Setting::Config, scope);
+            config.is_some_and(|config| config.contains_key("compatibilityLevel"))
+        };
+        self.is_foreign && ![GLOBAL, subject::split(subject).0, subject].into_iter().any(has_level)
     }
 
     /// Another schema with the same id. Only a few holders are compared, so that loading stays linear.
@@ -311,6 +327,8 @@ impl Store {
     /// Each key from the subject, its context, the global context or the default.
     pub(crate) fn effective(&self, kind: Setting, subject: &str) -> Value {
         let (key, default) = match kind {
+            // What this level accepts, the unknown one would have accepted too.
+            Setting::Config if self.is_foreign => ("compatibilityLevel", "FULL_TRANSITIVE"),
             Setting::Config => ("compatibilityLevel", "BACKWARD"),
             Setting::Mode => ("mode", "READWRITE"),
         };

@@ -205,6 +205,12 @@ impl<'a> Call<'a> {
                 break;
             }
         }
+        if !problems.is_empty() && self.store.lacks_level(&new.stored.subject) {
+            problems.push(format!(
+                "{level} applies because the previous registry stored no level: set one with \
+                 vltava schemas config --compatibility LEVEL"
+            ));
+        }
         Ok(problems)
     }
 

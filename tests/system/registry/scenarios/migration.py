@@ -123,6 +123,7 @@ def beside_another_registry(lab: Lab) -> None:
     write(node, HISTORY[:1])
     member, api = elect(node), node.api
     eventually("the protection", lambda: admin.describe(node.address, TOPIC, PROTECTION) == "shared")
+    lab.responds("the other's level is unknown", api.get("/config"), 200, "FULL_TRANSITIVE")
     lab.check("a shared topic cannot be deleted", admin.delete(node.address, TOPIC, 10), "no error")
     lab.responds("a new schema", api.post("orders-value", avro("z")), READ_ONLY, member.group)
     lab.responds("a deletion", api.send("DELETE", "/subjects/orders-value"), READ_ONLY)
