@@ -18,10 +18,22 @@ pub type Configs = BTreeMap<String, Vec<DescribeConfigsResourceResult>>;
 /// # Errors
 /// See [`AdminError`].
 pub async fn configs(admin: &mut Admin, names: &[String]) -> Result<Configs, AdminError> {
+    some_configs(admin, names, None).await
+}
+
+/// As [`configs`], but only `key` if there is one.
+///
+/// # Errors
+/// As [`configs`].
+pub async fn some_configs(
+    admin: &mut Admin,
+    names: &[String],
+    key: Option<&str>,
+) -> Result<Configs, AdminError> {
     let resource = |name: &String| DescribeConfigsResource {
         resource_type: Kind::Topic as i8,
         resource_name: name.clone(),
-        configuration_keys: None,
+        configuration_keys: key.map(|key| vec![key.to_owned()]),
     };
     let request = DescribeConfigsRequest {
         resources: names.iter().map(resource).collect(),

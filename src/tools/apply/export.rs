@@ -65,6 +65,7 @@ fn export(a: &Arguments) -> Result<String, String> {
                 pattern.as_ref().is_none_or(|p| p.is_match(name) != Ok(false))
             })
             .await?;
+        state.read_growth(&mut admin).await?;
         if a.topics.as_ref().is_none_or(|name| !state.topics.contains_key(name)) {
             output::warn(admin.find_hidden_topics().await);
         }
@@ -178,8 +179,10 @@ pub(super) fn topics(state: &State) -> String {
                     field("topicName", name),
                 ),
             };
-        let replicas = topic.factors.last().unwrap_or(&1);
-        if topic.factors.len() > 1 {
+        // Declared, today's factor would shrink the topic once it has grown.
+        let factor = topic.factors.last().filter(|_| !topic.grows);
+        let replicas = factor.map(|factor| format!("replicas: {factor}\n")).unwrap_or_default();
+        if factor.is_some() && topic.factors.len() > 1 {
             note(&format!("topic {name} is exported with the highest of its replication factors"));
         }
         let mut text = document(
@@ -187,7 +190,7 @@ pub(super) fn topics(state: &State) -> String {
             "KafkaTopic",
             &resource,
             &format!(
-                "{real}partitions: {}\nreplicas: {replicas}\n{}",
+                "{real}partitions: {}\n{replicas}{}",
                 topic.partitions,
                 configs(&topic.configs)
             ),

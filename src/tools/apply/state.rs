@@ -22,6 +22,7 @@ use crate::{
     base::{ErrorCode, Uuid},
     client::partial::{Gap, Gaps},
     config::{
+        ConfigSource,
         jaas::Secret,
         keys,
         policy::{Policies, TopicState},
@@ -29,7 +30,11 @@ use crate::{
         sasl::{Login, Mechanism},
     },
     config_file::configs_of_any_broker,
-    metadata::{acls::Operation, credentials::ScramMechanism},
+    metadata::{
+        acls::Operation,
+        credentials::ScramMechanism,
+        defaults::{GROWS, MIN_ISR},
+    },
     net::Credentials,
     output,
     security::scram,
@@ -62,6 +67,8 @@ pub(crate) struct Topic {
     /// `None` for the default, which follows the factor.
     pub(super) min_isr: Option<usize>,
     pub(super) may_delete: bool,
+    /// Whether its factor is a default that grows with the cluster; read only for an export.
+    pub(super) grows: bool,
 }
 
 #[derive(Debug, Default)]
@@ -256,6 +263,17 @@ impl State {
         Ok(())
     }
 
+    /// Finds out which of the topics grow.
+    pub(super) async fn read_growth(&mut self, admin: &mut Admin) -> Result<(), AdminError> {
+        for names in self.topics.keys().cloned().collect::<Vec<_>>().chunks(CHUNK) {
+            for (name, entries) in admin::topics::some_configs(admin, names, Some(GROWS)).await? {
+                let Some(topic) = self.topics.get_mut(&name) else { continue };
+                topic.grows = entries.iter().any(|entry| entry.name == GROWS);
+            }
+        }
+        Ok(())
+    }
+
     /// The defaults are those that will hold once `changes` are made.
     pub(crate) async fn read_configs(
         &mut self,
@@ -284,6 +302,10 @@ impl State {
                 (entry.value, entry.config_source) = (changes.get(&entry.name).cloned(), 0);
             }
             self.defaults = topic_defaults(&entries)?;
+            let is_default = |source| source == ConfigSource::Default.code();
+            if entries.iter().any(|e| e.name == MIN_ISR && is_default(e.config_source)) {
+                self.defaults.remove(MIN_ISR);
+            }
         }
         Ok(())
     }

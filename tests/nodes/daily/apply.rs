@@ -204,3 +204,16 @@ fn files_that_went_missing_prune_nothing() {
     assert_fails(apply(&node, user, ""), "the password is missing");
     assert_says(apply(&node, &user.replace("test", "prod"), ""), "+ user u");
 }
+
+#[test]
+fn an_export_does_not_pin_a_factor_that_grows() {
+    let node = Node::alone("");
+    let topics = topic("grows", "partitions: 1") + &topic("pinned", "partitions: 1, replicas: 1");
+    apply(&node, &topics, "").unwrap();
+
+    assert!(!tool(&node, "export --topics grows").unwrap().contains("replicas"));
+    assert!(tool(&node, "export --topics pinned").unwrap().contains("replicas: 1\n"));
+    assert!(
+        !tool(&node, "configs --describe --topic grows --all").unwrap().contains("vltava.grows")
+    );
+}

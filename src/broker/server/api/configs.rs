@@ -75,7 +75,9 @@ pub(crate) fn describe_configs(
         let is_first = resource.resource_type == TOPIC && id.is_some_and(|id| described.insert(id));
         let keys = resource.configuration_keys.take().unwrap_or_default();
         if is_first {
-            return tally.count(with_keys(describe(resource), keys));
+            let mut result = describe(resource);
+            result.configs.extend(growth_mark(&image, &result.resource_name, &keys));
+            return tally.count(with_keys(result, keys));
         }
         match tally.admit() {
             // Counted whole: a description costs the same time however few keys are kept.
@@ -85,6 +87,17 @@ pub(crate) fn describe_configs(
     };
     let results = request.resources.into_iter().map(entry).collect();
     DescribeConfigsResponse { throttle_time_ms: 0, results }
+}
+
+/// The mark of a default replication factor, only for a client that names it, as `export` does.
+fn growth_mark(
+    image: &Image,
+    topic: &str,
+    keys: &[String],
+) -> Option<DescribeConfigsResourceResult> {
+    let name = keys.iter().find(|key| *key == defaults::GROWS)?.clone();
+    let value = Some(image.configs().value(&ConfigResource::topic(topic), &name)?.to_owned());
+    Some(DescribeConfigsResourceResult { name, value, read_only: true, ..Default::default() })
 }
 
 /// Keeps only `keys`, unless there are none.
