@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, NodeId},
-    config::{client_metrics, dynamic::check_length, mirror::is_mirror_key},
+    config::{client_metrics, dynamic::check_length, mirror::is_mirror_key, policy::TopicState},
     metadata::{
         ConfigResource, Record, ResourceType,
         configs::Properties,
@@ -193,11 +193,24 @@ impl CommandContext<'_> {
             self.check_tiering(&new, &old)?;
         } else if resource.kind == ResourceType::Broker {
             self.check_backup(&new, &old)?;
+            // The value that is stored for the default is not the one that topics inherit.
+            let before = MinIsrSource::of(self.image());
+            let ends = [(&*old, before), (&new, min_isr_source.or(before))];
+            let [old, new] = ends.map(|(all, source)| {
+                let mut all = all.clone();
+                if resource.name.is_empty() && source == Some(MinIsrSource::Default) {
+                    all.remove(MIN_ISR);
+                }
+                all
+            });
             self.check_broker_policies(resource, &old, &new)?;
         }
         self.check_exists(resource)?;
         if resource.kind == ResourceType::Topic {
-            self.check_policies(Some(state(&resource.name, &old)), state(&resource.name, &new))?;
+            let topic = self.image().topics().by_name(&resource.name);
+            let replicas = topic.map(|topic| topic.replication_factor());
+            let before = TopicState { replicas, ..state(&resource.name, &old) };
+            self.check_policies(Some(before), TopicState { configs: &new, ..before })?;
         }
         self.check_retention(resource, &old, &new)?;
         if validate_only {

@@ -37,10 +37,16 @@ impl CommandContext<'_> {
 
     /// The `min.insync.replicas` of `topic`; `None` if it follows the replication factor.
     pub(super) fn configured_min_isr(&self, topic: &str) -> Option<usize> {
+        let own = self.image().configs().value(&ConfigResource::topic(topic), MIN_ISR);
+        own.and_then(|text| text.trim().parse().ok()).or_else(|| self.inherited_min_isr())
+    }
+
+    /// The same for a topic without a value of its own.
+    pub(super) fn inherited_min_isr(&self) -> Option<usize> {
         let (image, source) = (self.image(), MinIsrSource::of(self.image()));
-        let value = |resource| image.configs().value(&resource, MIN_ISR)?.trim().parse().ok();
-        value(ConfigResource::topic(topic))
-            .or_else(|| value(ConfigResource::broker(self.settings.node)))
+        let of_node = image.configs().value(&ConfigResource::broker(self.settings.node), MIN_ISR);
+        of_node
+            .and_then(|text| text.trim().parse().ok())
             .or_else(|| image.stored_min_isr().filter(|_| source != Some(MinIsrSource::Default)))
             .or_else(|| self.file_min_isr())
             .or_else(|| image.unset_min_isr())

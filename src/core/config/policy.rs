@@ -32,7 +32,15 @@ const CONFIGS: &str = "vltava.policy.topic.configs";
 const FIXED: &str = "vltava.policy.topic.fixed";
 const EXEMPT: &str = "vltava.policy.topic.exempt";
 
+const MIN_ISR: &str = "min.insync.replicas";
+
 type Configs = BTreeMap<String, String>;
+
+/// The `min.insync.replicas` of a topic with `factor` replicas, where nothing sets it.
+#[must_use]
+pub const fn default_min_isr(factor: usize) -> usize {
+    if factor >= 3 { 2 } else { 1 }
+}
 
 /// A topic as the rules see it. What is `None` is not judged.
 #[derive(Debug, Clone, Copy)]
@@ -236,7 +244,7 @@ impl Policies {
     }
 
     /// The violations of `new` that `old` does not have, or has to a lesser degree. `defaults` are
-    /// by the names of topic configs.
+    /// by the names of topic configs, and lack a `min.insync.replicas` that follows the factor.
     #[must_use]
     pub fn added(
         &self,
@@ -295,7 +303,9 @@ impl Policies {
         };
         // Some keys are described only where they are set.
         let default = |key: &Key, name: &str| {
+            let factor = topic.replicas.filter(|_| name == MIN_ISR);
             read(key, name, defaults)
+                .or_else(|| factor.map(|factor| default_min_isr(factor).to_string()))
                 .or_else(|| canonical(key, key.default.filter(|_| key.broker_key.is_none())?).ok())
         };
         let effective =
@@ -322,7 +332,11 @@ impl Policies {
         }
 
         for key in &self.fixed {
-            let default = default(key, key.name).unwrap_or_default();
+            let default = match default(key, key.name) {
+                // The factor is not known yet.
+                None if key.name == MIN_ISR => continue,
+                default => default.unwrap_or_default(),
+            };
             let other = read(key, key.name, topic.configs).filter(|own| *own != default);
             found.extend(other.map(|own| Violation {
                 text: format!(

@@ -10,7 +10,7 @@
 use super::{
     BrokerRegistration, ConfigResource, History, Image, Record, Topic, VersionRange, reverts,
 };
-use crate::config::Layers;
+use crate::config::{Layers, policy::default_min_isr};
 
 /// The key, of topics and of brokers.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -31,8 +31,8 @@ pub const INTERNAL_MIN_ISRS: [(&str, &str); 2] = [
 /// The default replication factor where there are enough brokers.
 pub const REPLICAS: usize = 3;
 /// Marks a topic that got fewer than [`REPLICAS`] by default. It is a topic config, so it follows
-/// the topic through an undelete or a restore. It is not in the table of keys, so no client can see
-/// or set it, and tools such as Terraform find no drift.
+/// the topic through an undelete or a restore. It is not in the table of keys, so no client can set
+/// it, only one that names it sees it, and tools such as Terraform find no drift.
 pub const GROWS: &str = "vltava.grows";
 
 /// A node lists a feature with this prefix for each key above. Its range ends at the value in the
@@ -45,7 +45,7 @@ const SOURCE: &str = "vltava.min.insync.replicas.source";
 /// a leader with a lower minimum would commit records that eligible leader replicas lack.
 #[must_use]
 pub fn min_isr(configured: Option<usize>, factor: usize) -> usize {
-    configured.unwrap_or(if factor >= REPLICAS { 2 } else { 1 }).min(factor)
+    configured.unwrap_or(default_min_isr(factor)).min(factor)
 }
 
 /// Whether the default of the broker key `key` depends on the cluster.

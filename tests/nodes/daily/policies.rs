@@ -8,7 +8,7 @@ use vltava_app::{
 
 use super::{apply, assert_says, cluster_config, topic};
 use crate::{
-    harness::{Node, eventually},
+    harness::{Cluster, Node, eventually},
     healing::{assert_fails, tool},
 };
 
@@ -137,4 +137,31 @@ fn a_protected_topic_keeps_its_mirror() {
     eventually("it is refused", || tool(&target, "mirror delete").is_err());
     assert_fails(tool(&target, "mirror delete --execute"), "Nothing was changed");
     assert!(tool(&target, "topics --list").unwrap().contains("orders"));
+}
+
+#[test]
+fn an_unset_minimum_is_judged_by_the_replication_factor() {
+    let cluster = Cluster::of(3, "");
+    let node = cluster.node(1);
+    tool(node, "topics --create --topic older --replication-factor 1").unwrap();
+    let rule = "vltava.policy.topic.configs: 'min.insync.replicas:2..'";
+    apply(node, &cluster_config(rule), "").unwrap();
+
+    tool(node, "topics --create --topic three").unwrap();
+    tool(node, "topics --create --topic two --replication-factor 2 --config min.insync.replicas=2")
+        .unwrap();
+    for line in [
+        "topics --create --topic other --replication-factor 2",
+        "configs --alter --topic two --delete-config min.insync.replicas",
+        "configs --alter --broker-defaults --add-config min.insync.replicas=1",
+        "topic alter three --replication-factor 2",
+    ] {
+        assert_fails(tool(node, line), "min.insync.replicas is 1, but");
+    }
+
+    let report = tool(node, "doctor").unwrap_err();
+    assert!(
+        report.contains("topic older violates") && !report.contains("three violates"),
+        "{report}"
+    );
 }

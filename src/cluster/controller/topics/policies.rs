@@ -10,7 +10,7 @@ use crate::{
         retention,
     },
     controller::{command::ApiError, context::CommandContext},
-    metadata::{ConfigResource, ResourceType, configs::Properties},
+    metadata::{ConfigResource, ResourceType, configs::Properties, defaults::MIN_ISR},
 };
 
 /// The policies of one state of the cluster's configs. A draft keeps them for all its topics.
@@ -68,11 +68,12 @@ impl CommandContext<'_> {
         if self.draft.policies.as_ref().is_none_or(|known| known.source != source) {
             let policies = Policies::parse(&source)
                 .map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))?;
-            self.draft.policies = Some(Arc::new(Compiled {
-                defaults: self.topic_defaults(&source),
-                source,
-                policies,
-            }));
+            let mut defaults = self.topic_defaults(&source);
+            match self.inherited_min_isr() {
+                Some(value) => defaults.insert(MIN_ISR.to_owned(), value.to_string()),
+                None => defaults.remove(MIN_ISR),
+            };
+            self.draft.policies = Some(Arc::new(Compiled { source, policies, defaults }));
         }
         Ok(self.draft.policies.clone())
     }

@@ -396,8 +396,10 @@ impl Planner<'_> {
         ] {
             self.configs(stage, name, &old.configs, changes, &topic.configs, &mark(&losses, ""));
         }
-        let with =
-            |configs| TopicState { name: Some(name), partitions: None, replicas: None, configs };
+        // Replicas are added before this step, and removed after it.
+        let declared = topic.replicas.as_ref().map(|n| usize::from(n.value.unsigned_abs()));
+        let replicas = old.factors.first().copied().max(declared);
+        let with = |configs| TopicState { name: Some(name), partitions: None, replicas, configs };
         self.judge(Some(with(&old.configs)), with(new));
     }
 
@@ -480,6 +482,8 @@ impl Planner<'_> {
             text,
             Some(place),
         );
+        let configs = if shrinks { &configs } else { &old.configs };
+        let before = TopicState { replicas: old.factors.first().copied(), configs, ..before };
         self.judge(Some(before), TopicState { replicas: Some(wanted), ..before });
     }
 
