@@ -83,6 +83,11 @@ auth:
   nodeSecretKey: password
   # Allows scram without TLS, for a network that is encrypted in another way.
   allowWithoutTls: false
+  # A Secret whose key `token` is the bearer token for /metrics. Without it, scram and mtls close
+  # that path, because it names topics and groups.
+  metricsSecret: ""
+  # Opens /metrics to every pod instead.
+  allowAnonymousMetrics: false
 
 acls:
   enabled: false

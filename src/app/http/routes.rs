@@ -21,7 +21,10 @@ use crate::{
     config::http::HTTPS,
     metrics::{self, Detail, Format, Subject, printable},
     sched::{pool, threads},
+    security::is_same,
 };
+
+const NEEDS_TOKEN: &str = "send vltava.http.metrics.token as Authorization: Bearer TOKEN";
 
 /// What all responses are built from.
 #[derive(Debug)]
@@ -29,6 +32,22 @@ struct Served {
     subject: Arc<Subject>,
     /// Held while metrics are read: one scrape at a time is enough work.
     scraping: Mutex<()>,
+}
+
+impl Served {
+    /// Whether a request may see the names of topics and groups.
+    fn admits(&self, headers: &HeaderMap) -> bool {
+        let token = self.subject.settings.layers.given("vltava.http.metrics.token");
+        let Some(token) = token.map(|token| token.0.trim().to_owned()).filter(|t| !t.is_empty())
+        else {
+            return true;
+        };
+        let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+        sent.and_then(|value| value.split_once(' ')).is_some_and(|(scheme, sent)| {
+            scheme.eq_ignore_ascii_case("Bearer")
+                && is_same(token.as_bytes(), sent.trim().as_bytes())
+        })
+    }
 }
 
 impl Bound {
@@ -93,6 +112,12 @@ async fn scrape(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
+    if !served.admits(&headers) {
+        let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+        let text = format!("unauthorized: {NEEDS_TOKEN}\n");
+        return (StatusCode::UNAUTHORIZED, challenge, text).into_response();
+    }
+
     let mut detail = metrics::default_detail(&served.subject).to_owned();
     for (name, value) in parameters(query.as_deref().unwrap_or_default()) {
         if name != "detail" {
@@ -135,11 +160,16 @@ async fn healthy(
         requested = health::CHECKS.to_vec();
     }
 
+    let is_admitted = served.admits(&headers);
     // They walk all partitions, and query the file systems.
     let known = |name| health::CHECKS.into_iter().find(|check| *check == name);
     let requested: Vec<_> = requested.into_iter().filter_map(known).collect();
     let checks = pool::HEALTH.run(move || health::checks(&served.subject, &requested)).await;
-    checks.map_or_else(|_| stopping(), |checks| respond(&checks, &headers))
+    let response = checks.map_or_else(|_| stopping(), |checks| respond(&checks, &headers));
+    if is_admitted {
+        return response;
+    }
+    (response.status(), format!("for the checks, {NEEDS_TOKEN}\n")).into_response()
 }
 
 /// Each check in a line, as Kubernetes shows them; or JSON on request.

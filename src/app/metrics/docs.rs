@@ -49,7 +49,8 @@ vltava.http.listener=0.0.0.0:9644
 | `/metrics` | All metrics, as Prometheus or OpenMetrics text, depending on the `Accept` header. \
 `?detail=node`, `topic` or `partition` sets the level of detail; the default is \
 `vltava.http.metrics.detail`. If that key is not set, a broker with more than 50,000 replicas \
-omits the series per partition. `vltava.http.metrics.detail.max` caps the detail. |
+omits the series per partition. `vltava.http.metrics.detail.max` caps the detail, and \
+`vltava.http.metrics.token` requires a bearer token. |
 | `/livez` | 200 as long as the node processes requests, however slowly. |
 | `/readyz` | 200 when the node is ready for clients, else 503 and what it is waiting for: log \
 recovery, metadata or the controller. |

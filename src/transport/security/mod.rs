@@ -22,7 +22,8 @@ pub mod tokens;
 
 /// Whether both are the same. How long it takes reveals the length of what was `given`, and nothing
 /// of the `secret`.
-fn is_same(secret: &[u8], given: &[u8]) -> bool {
+#[must_use]
+pub fn is_same(secret: &[u8], given: &[u8]) -> bool {
     let mut differ = u8::from(secret.len() != given.len());
     for (i, byte) in given.iter().enumerate() {
         let at = i.checked_rem(secret.len()).unwrap_or_default();

@@ -350,3 +350,24 @@ async fn overload_names_its_users_only_to_those_who_may_describe_the_cluster() {
         gauge_is(0) && !admin.get("/").1.contains(CAUSE) && !doctor().contains(CAUSE)
     });
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_holder_of_the_metrics_token_sees_names() {
+    let (node, browser, _) = start("vltava.http.metrics.token=scraper-secret\n").await;
+    let get = |path: &str, token: &str| {
+        browser.send(&format!("GET {path}"), &format!("Authorization: Bearer {token}\r\n"), "")
+    };
+
+    eventually("the topic's metrics", || get("/metrics", "scraper-secret").1.contains("orders"));
+    for (status, text) in [browser.get("/metrics"), get("/metrics", ""), get("/metrics", "scraper")]
+    {
+        assert!(status == 401 && !text.contains("orders"), "{text}");
+    }
+
+    for path in ["/livez", "/readyz", "/healthz?quorum"] {
+        eventually(path, || browser.get(path).0 == 200);
+    }
+    assert!(!browser.get("/healthz").1.contains("quorum"));
+    assert!(get("/healthz", "scraper-secret").1.contains("quorum"));
+    assert!(!node.log().contains("scraper-secret"));
+}

@@ -29,6 +29,9 @@ REJECTED: list[tuple[Json, str, str]] = [
     ({**TLS, "auth": {"type": "mtls"}}, "between nodes", "set auth.nodeSecret"),
     ({**TLS, "auth": {**SCRAM, "usersSecret": ""}}, "needs users", "set auth.usersSecret"),
     ({**TLS, "auth": {**SCRAM, "usersSecret": "nodes"}}, "same Secret", "use two"),
+    ({**SECURE, "serviceMonitor": {"enabled": True}}, "needs a token", "set auth.metricsSecret"),
+    ({**TLS, "auth": {**SCRAM, "metricsSecret": "nodes"}}, "would be a password", "of its own"),
+    ({"auth": {"metricsSecret": "metrics", "allowAnonymousMetrics": True}}, "asks for no token", "remove one"),
     ({"acls": {"enabled": True}}, "needs authenticated clients", "set auth.type"),
     ({"acls": {"superUsers": ["User:admin"]}}, "full access", "set acls.enabled=true"),
     ({"external": {"host": "kafka.test"}}, "no external listener", "NodePort or LoadBalancer"),
@@ -57,6 +60,7 @@ ACCEPTED: dict[str, tuple[str, Json]] = {
         "podDisruptionBudget": {"enabled": False}, "fullnameOverride": "true"}),
     "security, racks, load balancers and a ServiceMonitor": ("kafka", {
         **SECURE, "rack": {"enabled": True}, "serviceMonitor": {"enabled": True, "labels": {"release": "metrics"}},
+        "auth": {**SCRAM, "metricsSecret": "metrics"},
         "external": {"type": "LoadBalancer", "loadBalancerClass": "example.com/lb", "externalTrafficPolicy": "Local",
                      "loadBalancerSourceRanges": ["10.0.0.0/8"], "brokerAnnotations": {"a": "{id}"}}}),
     "separate roles, node ports and the longest name": ("1." + "long-" * 10 + "x", {
@@ -88,6 +92,7 @@ def define_service_monitors(plane: ControlPlane) -> None:
     """The part of Prometheus Operator's API that the chart uses."""
     text = {"type": "string"}
     endpoint = fields(port=text, path=text, interval=text, scheme=text,
+                      authorization=fields(credentials=fields(name=text, key=text)),
                       tlsConfig=fields(serverName=text, ca=fields(secret=fields(name=text, key=text))))
     spec = fields(jobLabel=text, endpoints={"type": "array", "items": endpoint},
                   selector=fields(matchLabels={"type": "object", "additionalProperties": text}))
@@ -125,6 +130,14 @@ def offline(plane: ControlPlane) -> Iterator[str]:
     ids = [re.findall(r"cluster-id: (.*)", text) for text in (first, other)]
     assert first == again and ids[0] != ids[1], ids
     yield "helm template is repeatable, and the cluster id differs between namespaces"
+
+    assert "name: CHART_METRICS_CLOSED" in first
+    opened: list[Json] = [{}, {**TLS, "auth": {**SCRAM, "allowAnonymousMetrics": True}}]
+    assert all("name: CHART_METRICS" not in render(plane, "kafka", values) for values in opened)
+    monitored = render(plane, *ACCEPTED["security, racks, load balancers and a ServiceMonitor"])
+    for holder in ("secretKeyRef", "credentials"):
+        assert f'{holder}: {{name: "metrics", key: token}}' in monitored, holder
+    yield "authentication closes /metrics, and the ServiceMonitor has the pods' token"
 
     # The other checks choose node ports up to 30085, as values.yaml advises: they share an API server, which
     # gives any higher port to a load balancer at random. The default stays, because clients of a release use it.

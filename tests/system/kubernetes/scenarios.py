@@ -4,6 +4,7 @@ import re
 import shlex
 import shutil
 import ssl
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from functools import partial
@@ -99,8 +100,9 @@ def secure(release: Release) -> Iterator[str]:
     assert len(release.history()) == 3
     yield "a new certificate, a new password and a deleted user apply without a restart"
 
+    release.set_secret("metrics", {"token": "scraper\n"})
     with admin.load():
-        restart_all(release, {"config": {"num.partitions": 4}})
+        restart_all(release, {"config": {"num.partitions": 4}, "auth": {"metricsSecret": "metrics"}})
     assert len({pod.address for pod in release.history()}) == 6
     assert "num.partitions=4 " in release.admin("configs --describe --broker 0 --all")
     yield f"rolling restart under load, with new addresses: {admin.verify()} records, none lost, no failed write"
@@ -108,9 +110,17 @@ def secure(release: Release) -> Iterator[str]:
     url = f"https://{release.name}-0.{release.domain}:9644/metrics"
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}),
                                          urllib.request.HTTPSHandler(context=release.plane.context))
-    assert b"kafka_server_replicamanager_partitioncount" in opener.open(url).read()
+    try:
+        opener.open(url)
+    except urllib.error.HTTPError as error:
+        status = error.code
+    else:
+        status = 200
+    assert status == 401, status
+    scrape = urllib.request.Request(url, headers={"Authorization": "Bearer scraper"})
+    assert b"kafka_server_replicamanager_partitioncount" in opener.open(scrape).read()
     release.assert_clean()
-    yield "metrics are served over TLS under the ServiceMonitor's server name"
+    yield "metrics need the token, and are served over TLS under the ServiceMonitor's server name"
 
 
 def disruptions(release: Release) -> Iterator[str]:

@@ -58,6 +58,16 @@ if [[ -v CHART_MEMORY_REQUEST ]] && ((CHART_MEMORY_REQUEST / 2 < 704 << 20)) &&
   export VLTAVA_MEMORY_BUDGET_BYTES=${VLTAVA_MEMORY_BUDGET_BYTES:-$((CHART_MEMORY_REQUEST / 2))}
 fi
 
+# Not in the file either. A random token closes /metrics to all but those who can enter the pod.
+if [[ -v CHART_METRICS_CLOSED ]]; then CHART_METRICS_TOKEN=$(head -c 30 /dev/urandom | base64); fi
+if [[ -v CHART_METRICS_TOKEN ]]; then
+  printf %s "$CHART_METRICS_TOKEN" > "$generated/metrics-token"
+  if ! read_password "$generated/metrics-token" || [[ $password != *[![:space:]]* ]]; then
+    die "The key token of auth.metricsSecret is empty or has several lines: store one token in it"
+  fi
+  export VLTAVA_HTTP_METRICS_TOKEN=$password
+fi
+
 if [[ $CHART_NODE_PROTOCOL == *SSL ]]; then
   write_keystore
   grep -E '^ssl\.(keystore|truststore|endpoint|enabled|cipher)\.' "$server" >> "$client"

@@ -31,6 +31,12 @@
   {{- fail "auth.type=scram needs users: set auth.usersSecret to a Secret whose keys are user names and whose values are passwords" -}}
 {{- else if and $auth.usersSecret (eq $auth.usersSecret $auth.nodeSecret) -}}
   {{- fail "auth.usersSecret and auth.nodeSecret are the same Secret, so every user could authenticate as a node: use two Secrets" -}}
+{{- else if and $auth.metricsSecret (has $auth.metricsSecret (list $auth.usersSecret $auth.nodeSecret)) -}}
+  {{- fail "auth.metricsSecret is also the Secret of the users or the nodes, so its token would be a password: use a Secret of its own" -}}
+{{- else if and $auth.metricsSecret $auth.allowAnonymousMetrics -}}
+  {{- fail "auth.metricsSecret is set, but auth.allowAnonymousMetrics=true asks for no token: remove one of them" -}}
+{{- else if and .Values.serviceMonitor.enabled (ne $auth.type "none") (not $auth.metricsSecret) (not $auth.allowAnonymousMetrics) -}}
+  {{- fail (printf "with auth.type=%s, the ServiceMonitor needs a token for /metrics: set auth.metricsSecret to a Secret with the key \"token\", or auth.allowAnonymousMetrics=true to show topic and group names to every pod" $auth.type) -}}
 
 {{- else if and .Values.acls.enabled (eq $auth.type "none") -}}
   {{- fail "acls.enabled=true needs authenticated clients: set auth.type to scram or mtls" -}}
@@ -71,7 +77,7 @@
   "vltava\\.remote\\.storage\\.(url|endpoint|region|(secret\\.)?access\\.key.*|credentials\\.file|encryption\\.key)" "tieredStorage"
   "authorizer\\.class\\.name|super\\.users" "acls"
   (print $listener "ssl\\.(keystore|truststore|key)\\..*") "tls"
-  (print $listener "(ssl\\.client\\.auth|([^.]+\\.)?sasl\\.(jaas\\.config|enabled\\.mechanisms|mechanism\\..*))|vltava\\.jaas\\..*") "auth" -}}
+  (print $listener "(ssl\\.client\\.auth|([^.]+\\.)?sasl\\.(jaas\\.config|enabled\\.mechanisms|mechanism\\..*))|vltava\\.jaas\\..*|vltava\\.http\\.metrics\\.token") "auth" -}}
 {{- range $key, $value := .Values.config -}}
   {{- range $pattern, $owner := $owners -}}
     {{- if regexMatch (printf "^(%s)$" $pattern) $key -}}

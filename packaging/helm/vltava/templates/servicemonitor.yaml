@@ -18,6 +18,10 @@ spec:
     - port: metrics
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
+      {{- with .Values.auth.metricsSecret }}
+      authorization:
+        credentials: {name: {{ quote . }}, key: token}
+      {{- end }}
       {{- with .Values.tls }}
       {{- if .enabled }}
       scheme: https

@@ -147,6 +147,13 @@ spec:
             - name: CHART_NODE_SECRET_KEY
               value: {{ .Values.auth.nodeSecretKey | quote }}
             {{- end }}
+            {{- if .Values.auth.metricsSecret }}
+            - name: CHART_METRICS_TOKEN
+              valueFrom: {secretKeyRef: {name: {{ quote .Values.auth.metricsSecret }}, key: token}}
+            {{- else if and (ne .Values.auth.type "none") (not .Values.auth.allowAnonymousMetrics) }}
+            - name: CHART_METRICS_CLOSED
+              value: "true"
+            {{- end }}
             {{- if eq $external "NodePort" }}
             - name: CHART_FIRST_NODE_PORT
               value: {{ add .Values.external.nodePort 1 | quote }}

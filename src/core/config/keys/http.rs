@@ -111,6 +111,9 @@ keys! {
     /// The most detail that a scrape gets, whatever it requests. With `node`, no metric names a
     /// topic, a group or a client. `/healthz` still names unhealthy partitions.
     "vltava.http.metrics.detail.max": string("partition").one_of(&["node", "topic", "partition"]);
+    /// Bearer token that `/metrics` requires. Without it, `/healthz` gives only its status, so
+    /// that no path names a topic or a group. When not set, neither needs authentication.
+    "vltava.http.metrics.token": password();
     /// Address of the built-in schema registry on a broker, as `host:port` or `https://host:port`.
     /// It is disabled when not set. It uses the TLS keys of `vltava.http.listener`.
     "vltava.registry.listener": string();
