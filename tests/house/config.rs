@@ -28,11 +28,10 @@ fn the_page_of_keys_is_fresh() {
 #[test]
 fn retention_says_how_old_a_record_is_and_how_kafka_counts() {
     let page = docs::markdown();
-    for key in ["retention.ms", "log.retention.ms"] {
-        let row = page.lines().find(|l| l.starts_with(&format!("| `{key}` |"))).unwrap();
-        assert!(row.contains("its largest timestamp or its last append, whichever is earlier"));
-        assert!(row.contains("Kafka uses only the timestamp"), "{row}");
-    }
+    let row = |key| page.lines().find(|l| l.starts_with(&format!("| `{key}` |"))).unwrap();
+    assert!(row("retention.ms").contains("stays for 24 hours after its last append"));
+    assert!(row("retention.ms").contains("Kafka uses only the timestamp"));
+    assert!(row("log.retention.ms").contains("See the topic config `retention.ms`"));
 }
 
 /// The source of the modules that `wanted` accepts, by path.

@@ -217,6 +217,10 @@ impl ReplicaTable {
         // If this broker may not lead yet, nobody does until then.
         registration.leader.take_if(|leader| *leader == self.node_id && !leads);
         registration.leader.take_if(|_| is_abandoned(new, self.node_id));
+        // Records that it fetched before the controller knows its new directory would pass for
+        // those of the old one after a restart, and with them its empty replicas (`misplaced`).
+        let is_gone = |dir: Uuid| !dir.is_reserved() && self.dirs().iter().all(|own| own.id != dir);
+        registration.leader.take_if(|_| !leads && new.directory(self.node_id).is_some_and(is_gone));
         let source = registration.leader.filter(|leader| *leader != self.node_id);
         let key = (diff.topic_id, diff.partition);
         let head = self.tiered.tiers.load().heads().get(&key).cloned();

@@ -2,8 +2,9 @@
 //! that nodes register with. Where files differ, as during a rolling change, the highest wins.
 
 use super::context::CommandContext;
+use crate::config::registry::PROTECTION;
 use crate::metadata::{
-    BrokerRegistration, ConfigResource, Record,
+    BrokerRegistration, ConfigResource, Record, Topic,
     defaults::{self, FACTOR, GROWS, INTERNAL_MIN_ISRS, MIN_ISR, MinIsrSource, REPLICAS},
     record::PartitionChange,
 };
@@ -70,10 +71,13 @@ impl CommandContext<'_> {
     }
 
     /// Whether a broker runs 0.6.0 or Apache Kafka. It leads by the stored minimum, and its file is
-    /// unknown.
+    /// unknown. A fenced one leads nothing, and may be gone for good.
     fn has_older_broker(&self) -> bool {
         let feature = defaults::file_feature(MIN_ISR);
-        self.image().brokers().iter().any(|b| !b.features.contains_key(feature.as_str()))
+        self.image()
+            .brokers()
+            .iter()
+            .any(|b| !b.fenced && !b.features.contains_key(feature.as_str()))
     }
 
     /// What decides the cluster-wide minimum unless a request does.
@@ -108,7 +112,7 @@ impl CommandContext<'_> {
         let (old, new) = (configured(current), configured(Some(wanted)));
         let lowers = |factor| defaults::min_isr(new, factor) < defaults::min_isr(old, factor);
         if has_elr && (lowers(REPLICAS - 1) || lowers(usize::MAX)) {
-            self.clear_elr_of_led_partitions();
+            self.image().topics().clone().iter().for_each(|topic| self.clear_elr_if_led(topic));
         }
 
         let value = wanted.value().filter(|_| has_elr);
@@ -123,14 +127,12 @@ impl CommandContext<'_> {
     /// Under a lower minimum a leader commits without its eligible leader replicas. A partition
     /// without a leader keeps them, which `ClearElr` would not: after a restart of the whole
     /// cluster they are all that it can elect.
-    fn clear_elr_of_led_partitions(&mut self) {
-        for topic in self.image().topics().clone().iter() {
-            for (number, p) in topic.iter() {
-                if p.leader.is_some() && !p.elr().is_empty() {
-                    let unchanged = PartitionChange::of(topic.id, number);
-                    let change = PartitionChange { elr: Some(Vec::new()), ..unchanged };
-                    self.draft.push(Record::PartitionChange(change));
-                }
+    fn clear_elr_if_led(&mut self, topic: &Topic) {
+        for (number, p) in topic.iter() {
+            if p.leader.is_some() && !p.elr().is_empty() {
+                let unchanged = PartitionChange::of(topic.id, number);
+                let change = PartitionChange { elr: Some(Vec::new()), ..unchanged };
+                self.draft.push(Record::PartitionChange(change));
             }
         }
     }
@@ -152,13 +154,28 @@ impl CommandContext<'_> {
         }
     }
 
-    /// The nodes gave their own topics a minimum of 1 because of the factor, which now rises.
-    pub(super) fn unpin_internal_min_isr(&mut self, topic: &str) {
-        let configs = self.image().configs().topic(topic);
-        let is_internal = INTERNAL_MIN_ISRS.iter().any(|(name, _)| *name == topic)
-            || configs.contains_key(crate::config::registry::PROTECTION);
-        if is_internal && configs.get(MIN_ISR).is_some_and(|value| value.trim() == "1") {
-            self.draft.push(min_isr_record(ConfigResource::topic(topic), None));
+    /// An operator gives `topic` another replication factor, which is thus no default. The minimum
+    /// that an internal topic has stored for its old factor goes, unless a file sets it.
+    pub(super) fn choose_factor(&mut self, name: &str, old: usize, new: usize) {
+        self.stop_growth(name);
+
+        let image = self.image().clone();
+        let configs = image.configs().topic(name);
+        let is_unset = match INTERNAL_MIN_ISRS.iter().find(|(topic, _)| *topic == name) {
+            Some((_, key)) => image.brokers().iter().all(|b| file_value(b, key).is_none()),
+            None => configs.contains_key(PROTECTION),
+        };
+        let (old, new) = (defaults::min_isr(None, old), defaults::min_isr(None, new));
+        let is_stored = configs.get(MIN_ISR).is_some_and(|value| *value == old.to_string());
+        if is_unset
+            && is_stored
+            && old != new
+            && let Some(topic) = image.topics().by_name(name)
+        {
+            if new < old {
+                self.clear_elr_if_led(topic);
+            }
+            self.draft.push(min_isr_record(ConfigResource::topic(name), None));
         }
     }
 }

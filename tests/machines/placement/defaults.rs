@@ -161,8 +161,26 @@ fn a_broker_of_0_6_0_turns_the_default_off_and_no_stale_replica_stays_eligible()
     w.restart_clean(4);
     assert_eq!(w.led("offline", 0), (4, vec![4], vec![]));
 
-    w.restart_with(5, &[]);
+    // It is switched off, but stays registered.
+    w.kill(5);
+    w.restart_with(4, &[]);
     assert_eq!(w.min_isr(), (Some(MinIsrSource::Default), Some(1)));
+    w.restart_clean(5);
+    assert_eq!(w.min_isr(), (Some(MinIsrSource::Files(1)), Some(1)));
+}
+
+#[test]
+fn the_minimum_of_an_internal_topic_follows_a_new_factor() {
+    const TOPIC: &str = "__transaction_state";
+    for (old, stored, new) in [(&[1, 2, 3][..], "2", &[1, 2][..]), (&[1], "1", &[1, 2, 3])] {
+        let mut w = World::with_empty_files(&[1, 2, 3]);
+        for topic in [TOPIC, "chosen"] {
+            w.create_keys(topic, &[old], &[(MIN_ISR, stored)]);
+            w.reassign(topic, 0, Some(new));
+        }
+        let has_own = |topic| w.image().configs().topic(topic).contains_key(MIN_ISR);
+        assert_eq!((has_own(TOPIC), has_own("chosen")), (false, true), "from {old:?}");
+    }
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
     controller::{command::ApiError, context::CommandContext},
-    metadata::{PartitionRegistration, Topic, defaults::REPLICAS, management::Goal},
+    metadata::{PartitionRegistration, Topic, management::Goal},
     pb::controller as pb,
 };
 
@@ -159,10 +159,7 @@ impl CommandContext<'_> {
         if !only_checks {
             for (id, name) in topics {
                 let before = self.image().topics().by_id(id).map(Topic::replication_factor);
-                if before.is_some_and(|before| before < REPLICAS && factor >= REPLICAS) {
-                    self.unpin_internal_min_isr(name);
-                }
-                self.stop_growth(name);
+                self.choose_factor(name, before.unwrap_or(factor), factor);
             }
             self.start_beside_plan(steps, &states);
         }

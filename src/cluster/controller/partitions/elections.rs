@@ -160,6 +160,7 @@ impl CommandContext<'_> {
         let mut change = BrokerRegistrationChange::of(broker.id, broker.epoch);
         change.fenced = Some(false);
         self.draft.push(Record::BrokerRegistrationChange(change));
+        self.follow_min_isr();
         let leaderless = self.still(self.index.leaderless(), |p| p.leader.is_none());
         self.affect(leaderless, Effect { add: Some(broker.id), ..Effect::default() });
     }

@@ -109,8 +109,8 @@ impl CommandContext<'_> {
             return Err(handover::awaits(successor));
         }
         self.apply_manual(key, change);
-        if wanted.replicas.as_ref().is_some_and(|target| target.nodes.len() != factor) {
-            self.stop_growth(name);
+        if let Some(target) = wanted.replicas.as_ref().filter(|to| to.nodes.len() != factor) {
+            self.choose_factor(name, factor, target.nodes.len());
         }
 
         let after = self.image().topics().partition(key.0, key.1);

@@ -25,7 +25,7 @@ const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 /// How long after its last append a segment is kept, whatever its timestamps.
 const FRESH_MS: i64 = 86_400_000;
 /// A lower timestamp (before March 1973) is missing, or in seconds, and says nothing about age.
-const TIMESTAMP_MIN_MS: i64 = 100_000_000_000;
+pub(in crate::log) const TIMESTAMP_MIN_MS: i64 = 100_000_000_000;
 
 /// Why segments were deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -28,7 +28,7 @@ use super::{
     error::LogError,
     files::{FileCache, FileRef},
     gate::Permit,
-    log::{SegmentPaths, flush::Unsynced},
+    log::{SegmentPaths, flush::Unsynced, retention::TIMESTAMP_MIN_MS},
     names,
     producers::CompletedTxn,
     settings::LogConfig,
@@ -236,10 +236,13 @@ impl Segment {
             return Ok(true);
         }
         let first = self.first_timestamp(paths)?;
-        let age = if first >= 0 {
-            next.max_timestamp.saturating_sub(first)
-        } else {
-            now_ms.saturating_sub(self.created_ms)
+        let (span, open) =
+            (next.max_timestamp.saturating_sub(first), now_ms.saturating_sub(self.created_ms));
+        let age = match first {
+            ..0 => open,
+            // Timestamps in seconds would take 1,000 times as long, and retention needs the roll.
+            0..TIMESTAMP_MIN_MS => span.max(open),
+            _ => span,
         };
         Ok(age > config.roll_after_ms(config.segment_jitter_ms)
             && age > config.roll_after_ms(self.jitter_ms(paths, config)))
