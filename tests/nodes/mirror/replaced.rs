@@ -321,7 +321,7 @@ fn a_cluster_that_producers_have_used_becomes_a_mirror_only_on_request() {
     let [source, copy] = [1, 2].map(|id| clusters.node(id));
     source.create("orders", 1);
     copy.create("own", 3);
-    super::send(&super::producer(copy), "own", 3);
+    send(&producer(copy), "own", 3);
     let create = format!("create --source {}", source.address());
 
     let output = refused(copy, &create);
