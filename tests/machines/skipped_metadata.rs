@@ -66,6 +66,24 @@ fn a_deleted_topic_goes_before_its_successor_comes_whatever_their_ids() {
     }
 }
 
+#[test]
+fn a_replica_on_a_new_disk_fetches_only_once_the_metadata_has_its_directory() {
+    let node = Node::new(1, &Arc::new(SimClock::new(1_000)), false);
+    let (topic_id, brokers) = (Uuid([3; 16]), [NodeId(2), NodeId(1)]);
+    let mut before = Image::default();
+    for (dir, leader) in [(Uuid([77; 16]), None), (node.table.dirs()[0].id, Some(NodeId(2)))] {
+        let state = PartitionRegistration::new(&brokers, &[Uuid([9; 16]), dir], &brokers[..1]);
+        let mut delta = Delta::new(&Image::default());
+        delta.replay(&Record::Topic { name: "t".into(), id: topic_id }, 0).unwrap();
+        delta.replay(&Record::Partition(Partition { topic_id, partition: 0, state }), 0).unwrap();
+
+        let (image, mut settings) = (delta.image().clone(), |_: &str| Arc::clone(&node.settings));
+        let published = node.table.publish(&Delta::between(&before, &image), &image, &mut settings);
+        assert_eq!(published.following.iter().map(|f| f.leader).collect::<Vec<_>>(), [leader]);
+        before = image;
+    }
+}
+
 /// A shard in which group `g` has offset 42 of topic `t` without a topic id, and share group `s`
 /// has state of that topic.
 fn shard_with_readers(id: Uuid) -> World {

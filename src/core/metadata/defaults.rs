@@ -166,3 +166,27 @@ impl Image {
         layers.derived.extend([(FACTOR, factor), (MIN_ISR, min_isr(self.unset_min_isr(), factor))]);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{
+        base::NodeId,
+        metadata::{Position, loader::image_of, record::decode_batch},
+    };
+
+    #[test]
+    fn the_sample_of_format_16_is_read() {
+        let sample = include_bytes!("../../../tests/golden/format-16.metadata");
+        let records = decode_batch(Bytes::from_static(sample)).unwrap();
+        let image = image_of(Position::START, records).unwrap();
+
+        assert_eq!(MinIsrSource::of(&image), Some(MinIsrSource::Files(2)));
+        assert!(image.configs().topic("orders").contains_key(GROWS));
+        let features = &image.brokers().get(NodeId(1)).unwrap().features;
+        let values = [MIN_ISR, FACTOR].map(|key| features[file_feature(key).as_str()].max);
+        assert_eq!(values, [2, 0]);
+    }
+}

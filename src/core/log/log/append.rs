@@ -428,6 +428,16 @@ mod tests {
     }
 
     #[test]
+    fn a_segment_with_timestamps_in_seconds_rolls_by_the_clock() {
+        let config = crate::log::LogConfig { segment_ms: 60_000, ..small() };
+        let mut log = new_log(&sim(1), &config);
+        for (seconds, rolls) in [(0, false), (59, false), (61, true)] {
+            let batch = Batch::of(1, 1, 1_800_000_000 + seconds);
+            assert_eq!(append(&mut log, &batch, seconds * 1000).unwrap().rolled, rolls);
+        }
+    }
+
+    #[test]
     fn a_full_index_rolls() {
         let fs = sim(1);
         let tight =
