@@ -45,7 +45,7 @@ const SOURCE: &str = "vltava.min.insync.replicas.source";
 /// a leader with a lower minimum would commit records that eligible leader replicas lack.
 #[must_use]
 pub fn min_isr(configured: Option<usize>, factor: usize) -> usize {
-    configured.unwrap_or(default_min_isr(factor)).min(factor)
+    configured.unwrap_or_else(|| default_min_isr(factor)).min(factor)
 }
 
 /// Whether the default of the broker key `key` depends on the cluster.
