@@ -38,6 +38,9 @@ static FAILED: AtomicBool = AtomicBool::new(false);
 /// See [`begin_change`].
 static IS_CHANGE: AtomicBool = AtomicBool::new(false);
 
+/// See [`begin_probe`].
+static IS_PROBE: AtomicBool = AtomicBool::new(false);
+
 /// The gaps that were reported.
 static GAPS: Mutex<Gaps> = Mutex::new(Gaps::new());
 
@@ -113,10 +116,17 @@ pub fn begin_change() {
     IS_CHANGE.store(true, Relaxed);
 }
 
+/// Declares that the command is a health check of its bootstrap broker. If it failed for the
+/// other brokers too, all checks would fail together, and a stopped cluster could not start.
+pub(crate) fn begin_probe() {
+    IS_PROBE.store(true, Relaxed);
+}
+
 /// The exit code of the process, whose command returned `code`. It is decided here, for all
 /// commands and formats, that an answer which an outage left incomplete is a failure.
 pub fn conclude(code: ExitCode) -> ExitCode {
-    let is_incomplete = !IS_CHANGE.load(Relaxed) && reported_gaps().iter().any(Gap::is_outage);
+    let is_exempt = IS_CHANGE.load(Relaxed) || IS_PROBE.load(Relaxed);
+    let is_incomplete = !is_exempt && reported_gaps().iter().any(Gap::is_outage);
     if is_incomplete && code == ExitCode::SUCCESS { ExitCode::FAILURE } else { code }
 }
 

@@ -214,3 +214,36 @@ fn a_file_from_notepad_is_formatted_beside_services_of_kubernetes() {
     let (fine, text) = beside_a_service(&["storage", "info", "-c", file]);
     assert!(fine && text.contains("cluster.id=some-id"), "{text}");
 }
+
+#[test]
+fn a_package_upgrade_keeps_the_listeners_of_a_formatted_node() {
+    let shipped = fs::read_to_string("config/server.properties").unwrap();
+    let own = "listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n";
+    for (from, is_formatted, text, is_opened) in [
+        ("0.6.0", true, &*shipped, true),
+        ("0.6.0", true, own, false),
+        ("0.6.0", false, &*shipped, false),
+        ("0.7.0", true, &*shipped, false),
+        ("", true, &*shipped, false),
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let [etc, data] = ["etc/vltava", "var/lib/vltava"].map(|dir| root.path().join(dir));
+        [&etc, &data].iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+        fs::write(etc.join("server.properties"), text).unwrap();
+        if is_formatted {
+            fs::write(data.join("meta.properties"), "").unwrap();
+        }
+
+        // The commands that would change this host do nothing.
+        let script = "getent() { :; }; install() { :; }; chgrp() { :; }; chmod() { :; }; \
+                      deb-systemd-helper() { false; }; . packaging/postinst";
+        let mut bash = Command::new("bash");
+        bash.args(["-c", script, "postinst", "configure", from]).env("DPKG_ROOT", root.path());
+        let output = bash.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+
+        let after = fs::read_to_string(etc.join("server.properties")).unwrap();
+        let has_old = after.contains("\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n");
+        assert_eq!([has_old, after != text, !output.stdout.is_empty()], [is_opened; 3], "{from}");
+    }
+}

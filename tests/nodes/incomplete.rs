@@ -13,6 +13,8 @@ use vltava_app::{
 use crate::harness::{Cluster, Node, Roles, eventually, requests};
 
 const WARNING: &str = "Warning: the result is incomplete: ";
+/// Its text form checks only the bootstrap broker.
+const PROBE: &str = "broker-api-versions";
 const NO_GROUPS: &str = "__consumer_offsets is offline";
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
@@ -121,7 +123,7 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
     ] {
         eventually(tool, || {
             let ran = run(node, &format!("{tool} --command-config {}", file.display()));
-            !ran.is_success && ran.warns("broker 2") && ran.out.contains(seen)
+            ran.is_success == (tool == PROBE) && ran.warns("broker 2") && ran.out.contains(seen)
         });
     }
     assert!(view(node, "/maintenance").contains("not respond"));
@@ -133,7 +135,7 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
     for (line, gap) in REPORTS {
         for line in [line, &format!("{line} --output json")] {
             let ran = run(node, line);
-            assert!(!ran.is_success && ran.warns(gap), "{line}: {ran:?}");
+            assert!(ran.is_success == (line == PROBE) && ran.warns(gap), "{line}: {ran:?}");
         }
     }
     for (path, gap) in PAGES {

@@ -526,8 +526,13 @@ async fn start_controller(
         let requests = watchers::requests(world);
         let (kafka, served) =
             sockets::open_controller(config, &name, at, &controller, &*quorum, requests);
-        let gate: Arc<dyn Gate> =
-            Arc::new(Members::at(&controller, &name, &first, dirs.metadata.0));
+        let gate: Arc<dyn Gate> = Arc::new(Members::at(
+            &controller,
+            Arc::clone(&quorum) as _,
+            &name,
+            &first,
+            dirs.metadata.0,
+        ));
         let tls = world.certificates.server(&name);
         listeners.push(serve(socket, tls, Some(gate), routes, kafka)?);
         clients.push(served);

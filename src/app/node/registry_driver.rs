@@ -158,8 +158,10 @@ impl Log {
                 let (image, listener) = (broker.image(), &broker.settings.inter_broker_listener);
                 let at = image.brokers().get(node).and_then(|other| other.endpoint(listener));
                 let at = at.ok_or_else(|| format!("broker {node} has no listener {listener}"))?;
-                let config =
-                    PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
+                let config = PeerConfig {
+                    credentials: broker.credentials.clone(),
+                    ..PeerConfig::of_broker()
+                };
                 Box::pin(PeerClient::connect(&at.host, at.port, &config))
                     .await
                     .map_err(|e| e.to_string())?

@@ -195,7 +195,8 @@ impl OfBroker {
         let listener = &broker.settings.inter_broker_listener;
         let endpoint = image.brokers().get(peer).and_then(|peer| peer.endpoint(listener));
         let endpoint = endpoint.ok_or_else(|| format!("it has no listener {listener}"))?;
-        let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
+        let config =
+            PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::of_broker() };
         PeerClient::connect(&endpoint.host, endpoint.port, &config).await.map_err(text)
     }
 

@@ -135,7 +135,7 @@ async fn try_put(
     left: &mut VecDeque<DeadLetters>,
 ) -> Result<(), Failure> {
     let to = Arc::new(destination(broker, key, epoch).await?);
-    let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
+    let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::of_broker() };
     let mut peer = PeerClient::connect(&to.host, to.port, &config).await?;
     while let Some(letters) = left.front().copied() {
         let (broker, key, at) = (Arc::clone(broker), key.clone(), Arc::clone(&to));

@@ -22,7 +22,10 @@ use crate::{
         controller::Controller,
         guard::Access,
         login::Login,
-        members::hosts::AnonymousPeer,
+        members::{
+            self,
+            hosts::{self, AnonymousPeer},
+        },
         pipeline::Pipeline,
         requests::Requests,
         scheduling::Scheduling,
@@ -149,6 +152,8 @@ pub struct Session {
     authorizer: Option<Arc<Authorizer>>,
     /// Set if it may be a broker that does not authenticate, and there is an authorizer.
     peer: Option<Arc<AnonymousPeer>>,
+    /// Whether a controller admitted it before the cluster was secured.
+    is_provisional: bool,
     /// On listeners where clients log in.
     login: Option<Login>,
     /// Apart from `principal`, which a re-authentication sets again.
@@ -227,6 +232,7 @@ impl Service for Clients {
             new_groups: None,
             authorizer: self.authorizer.clone(),
             peer: self.authorizer.as_ref().and_then(|_| AnonymousPeer::of(&self.admin, conn)),
+            is_provisional: members::is_open_controller(&*self.admin),
             login: Login::at(&*self.admin, conn),
             impersonation: None,
             client_id: "".into(),
@@ -363,6 +369,12 @@ impl Clients {
         session: &mut Session,
         request: &Bytes,
     ) -> Result<Outcome, Unserved> {
+        if session.is_provisional && !members::is_open_controller(&*self.admin) {
+            if !hosts::is_known(&*self.admin, conn.peer.ip()) {
+                return Ok(Outcome::Close);
+            }
+            session.is_provisional = false;
+        }
         if let Some(login) = session.login.take() {
             let dealt_with = login.receive(&self.admin, conn, session, request);
             session.login = Some(login);

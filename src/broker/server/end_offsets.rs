@@ -177,7 +177,8 @@ async fn query(
     let Some(endpoint) = endpoint else { return Err(NoResponse::Late) };
     let talk = async {
         let (host, port) = (&*endpoint.host, endpoint.port);
-        let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
+        let config =
+            PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::of_broker() };
         let mut peer = PeerClient::connect(host, port, &config).await?;
         let mut responses = Vec::with_capacity(requests.len());
         for batch in requests {

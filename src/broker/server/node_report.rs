@@ -139,7 +139,7 @@ pub(super) async fn call<R: Request>(
     let frame = encode_request(0, Some("self-test"), request, 0);
     let frame = frame.map_err(|e| PeerError::Failed(e.to_string()))?;
 
-    let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
+    let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::of_broker() };
     let exchange =
         async { PeerClient::connect(&at.host, at.port, &config).await?.call(frame).await };
     let response = config.steps.clone().within(PEER_TIMEOUT, Box::pin(exchange)).await;

@@ -226,7 +226,7 @@ impl Verifier {
                 pending.into_iter().map(|a| (a.txn, a.reply_tx)).unzip();
             let ids: Vec<_> = txns.iter().map(|t| t.transactional_id.clone()).collect();
             let request = AddPartitionsToTxnRequest { transactions: txns, ..Default::default() };
-            let config = PeerConfig { credentials, ..PeerConfig::new() };
+            let config = PeerConfig { credentials, ..PeerConfig::of_broker() };
             let response = converse(&config, &mut peer, &address, &request).await;
             let mut response = response.inspect_err(|e| {
                 peer = None;

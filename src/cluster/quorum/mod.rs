@@ -52,6 +52,7 @@ pub use observe::{
     relay::{Relay, UNRELATED, continues},
     source::{MetadataSource, Subscription},
 };
+pub use rpc::login::Security;
 pub(crate) use rpc::network::status_text;
 pub(crate) use rpc::peer_check::PeerCheck;
 pub use rpc::{

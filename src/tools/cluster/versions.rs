@@ -117,6 +117,9 @@ pub struct Arguments {
 
 /// Runs the tool.
 pub fn run(a: &Arguments) -> ExitCode {
+    if !a.json && !output::is_json() {
+        output::begin_probe();
+    }
     output::finish(carry_out(a).map_err(|e| e.to_string()))
 }
 

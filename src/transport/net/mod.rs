@@ -37,6 +37,7 @@ pub mod listener;
 mod login;
 pub mod memory;
 mod owed;
+pub mod own_sockets;
 mod pace;
 pub mod peer;
 pub mod quota;

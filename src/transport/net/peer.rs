@@ -16,6 +16,7 @@ use super::{
     dial::{self, MoveWatch},
     handshake::{self, Failure},
     memory::Memory,
+    own_sockets::OwnSocket,
     reader::FrameReader,
     resolver,
     steps::{Step, Steps},
@@ -50,6 +51,8 @@ pub struct PeerConfig {
     pub credentials: Credentials,
     /// Where connecting reports its progress.
     pub steps: Steps,
+    /// Whether it carries only a broker's own requests, and none of a user.
+    pub is_broker: bool,
 }
 
 impl PeerConfig {
@@ -65,7 +68,14 @@ impl PeerConfig {
             memory: Arc::new(Memory::new(0, frame_bytes_max)),
             credentials: Credentials::default(),
             steps: Steps::default(),
+            is_broker: false,
         }
+    }
+
+    /// As [`Self::new`], for a broker that may call itself: see [`super::own_sockets`].
+    #[must_use]
+    pub fn of_broker() -> Self {
+        Self { is_broker: true, ..Self::new() }
     }
 }
 
@@ -98,6 +108,7 @@ struct Origin {
     port: u16,
     config: PeerConfig,
     watch: MoveWatch,
+    _listed: Option<OwnSocket>,
 }
 
 impl PeerClient {
@@ -119,6 +130,7 @@ impl PeerClient {
             port,
             config: config.clone(),
             watch: MoveWatch::default(),
+            _listed: config.is_broker.then(|| OwnSocket::register(&stream.socket)).flatten(),
         });
         let mut peer = Self {
             address,

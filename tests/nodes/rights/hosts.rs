@@ -2,12 +2,14 @@
 //! settings are those of the usual Kafka guides, and other hosts are other loopback addresses.
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    io::{ErrorKind, Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
     process::Command,
     sync::{
         Arc,
         atomic::{AtomicU8, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use tokio::{
@@ -20,7 +22,10 @@ use vltava_app::{
     config::sasl::Login,
     testing::batches::Batch,
     wire::{
-        api::versions::ApiVersionsRequest,
+        api::{
+            offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
+            versions::ApiVersionsRequest,
+        },
         safe_copy::{SyncReplica, SyncRequest},
     },
 };
@@ -39,6 +44,8 @@ const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 const PROTOCOLS: &str = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,\
                          SASL_PLAINTEXT:SASL_PLAINTEXT\n";
+const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const API_VERSIONS: &[u8] = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
 const REGISTERED: &str = "Successfully registered with the controller";
 
 /// Forwards connections to a port from the address `127.0.0.host`, as NAT does.
@@ -193,12 +200,57 @@ fn a_dedicated_controller_learns_from_its_brokers_that_the_cluster_is_secured() 
     controller.start();
     start_with_sasl(broker, relay.port, "");
     broker.await_listening();
+    let [mut grpc, mut kafka] = [HTTP2, API_VERSIONS].map(|greeting| {
+        let mut early = TcpStream::connect((Ipv4Addr::LOCALHOST, relay.port)).unwrap();
+        early.set_read_timeout(Some(Duration::from_secs(4))).unwrap();
+        early.write_all(greeting).unwrap();
+        early.read_exact(&mut [0; 4]).unwrap();
+        early
+    });
     as_admin(broker, &broker.address(), "topics --create --topic first").unwrap();
+    kafka.write_all(API_VERSIONS).unwrap();
+    for early in [&mut grpc, &mut kafka] {
+        let end = early.read_to_end(&mut Vec::new());
+        assert!(!end.is_err_and(|e| e.kind() == ErrorKind::WouldBlock), "it is still open");
+    }
 
     assert!(!relay.is_served());
     start_with_sasl(peer, relay.port, "");
     assert_rejected(peer);
     as_admin(broker, &broker.address(), "topics --create --topic second").unwrap();
+}
+
+#[test]
+fn a_controller_that_has_not_caught_up_admits_only_voters_from_other_hosts() {
+    let mut cluster = Cluster::unformatted(&[Roles::Controller, Roles::Controller, Roles::Broker]);
+    let relays = [1, 2].map(|id| Relay::to(cluster.node(id).controller, 9));
+    let [one, two] = relays.each_ref().map(|relay| relay.port);
+    for node in &cluster.nodes {
+        node.configure(&format!("controller.quorum.voters=1@127.0.0.1:{one},2@127.0.0.1:{two}\n"));
+        node.format(CLUSTER_ID, &[]);
+    }
+
+    cluster.node_mut(1).start();
+    let local = Relay::to(cluster.node(1).controller, 1);
+    eventually("its own host is served", || local.is_served());
+    assert!(!relays[0].is_served());
+
+    cluster.node_mut(3).start();
+    cluster.node(3).await_log("has not caught up with the quorum");
+    cluster.node_mut(2).start();
+    cluster.node(3).await_log(REGISTERED);
+    eventually("the cluster is not secured", || relays.iter().all(Relay::is_served));
+    for node in &cluster.nodes {
+        assert!(!node.log().contains("secured cluster"), "{}", node.log());
+    }
+}
+
+#[test]
+fn a_proxy_on_the_host_of_the_only_broker_gets_no_cluster_action() {
+    let node = Node::alone(AUTHORIZER);
+    let request = SyncRequest { replicas: vec![SyncReplica::default()] };
+    let response = call_at(Relay::to(node.port, 1).port, &request, 0).unwrap();
+    assert_eq!(response.error_code, ErrorCode::ClusterAuthorizationFailed);
 }
 
 #[test]
@@ -243,4 +295,25 @@ fn brokers_replicate_over_plaintext_without_an_anonymous_super_user() {
     assert_eq!(error(9), ErrorCode::ClusterAuthorizationFailed);
     let created = node.call(&requests::create("anonymous", 1, 1), 7);
     assert_eq!(created.topics[0].error_code, ErrorCode::TopicAuthorizationFailed);
+
+    // Brokers write dead letters, and look up each other's offsets.
+    let create = "topics --create --topic dlq.t --replica-assignment 1 \
+                  --config errors.deadletterqueue.group.enable=true";
+    as_admin(node, &safe(node), create).unwrap();
+    let write = |host, topic| {
+        let request = requests::produce(topic, &Batch::of(1, 10, now_ms()), None);
+        let response = call_at(Relay::to(node.port, host).port, &request, 9).unwrap();
+        response.responses[0].partition_responses[0].error_code
+    };
+    eventually("the queue is written", || write(1, "dlq.t") == ErrorCode::None);
+    assert_eq!([write(9, "dlq.t"), write(1, "t")], [ErrorCode::TopicAuthorizationFailed; 2]);
+
+    let partitions = vec![ListOffsetsPartition { timestamp: -2, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let list = |host| {
+        let response = call_at(Relay::to(node.port, host).port, &request, 7).unwrap();
+        response.topics[0].partitions[0].error_code
+    };
+    assert_eq!([list(1), list(9)], [ErrorCode::None, ErrorCode::TopicAuthorizationFailed]);
 }

@@ -231,7 +231,7 @@ pub(super) async fn call(
             let ms = u64::try_from(txns.host().settings.request_timeout_ms).unwrap_or(0).max(1);
             let request_timeout = Duration::from_millis(ms);
             let credentials = txns.host().settings.credentials.clone();
-            let config = PeerConfig { request_timeout, credentials, ..PeerConfig::new() };
+            let config = PeerConfig { request_timeout, credentials, ..PeerConfig::of_broker() };
             peer.insert(PeerClient::connect(host, port, &config).await?)
         }
     };

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     base::ErrorCode,
-    metadata::acls::{Operation, ResourceKind},
+    metadata::{ConfigResource, acls::Operation},
     record::batch::claims_transaction,
     replica::{
         partition::{ApiError, Committed, Receipt},
@@ -55,9 +55,13 @@ pub(super) fn may_write(
     caller: &Caller,
     topic: TopicRef<'_>,
 ) -> Result<(), ErrorCode> {
-    let may = |name: &str| match caller.may(Operation::Write, ResourceKind::Topic, name) {
-        true => Ok(()),
-        false => Err(ErrorCode::TopicAuthorizationFailed),
+    let may = |name: &str| {
+        let takes_dead_letters = || {
+            let (topic, key) = (ConfigResource::topic(name), "errors.deadletterqueue.group.enable");
+            broker.image().configs().value(&topic, key) == Some("true")
+        };
+        let may = caller.may_as_client_or_broker(Operation::Write, name, takes_dead_letters);
+        may.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
     };
     match topic {
         _ if caller.access.is_none() => Ok(()),

@@ -246,6 +246,29 @@ impl Caller {
         self.access.as_ref().is_none_or(|access| access.may(operation, kind, name))
     }
 
+    /// As [`Self::may`] for a topic. Where `brokers_need_it`, ClusterAction also allows it, unless
+    /// an ACL denies it.
+    pub(crate) fn may_as_client_or_broker(
+        &self,
+        operation: Operation,
+        topic: &str,
+        brokers_need_it: impl FnOnce() -> bool,
+    ) -> bool {
+        let Some(access) = &self.access else { return true };
+        let decision = access.decide(operation, ResourceKind::Topic, topic);
+        let is_undecided = !decision.allowed && !matches!(decision.why, Reason::Rule(_));
+        if is_undecided
+            && brokers_need_it()
+            && access.decide(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER).allowed
+        {
+            return access.cluster(Operation::ClusterAction);
+        }
+
+        let action = (operation, ResourceKind::Topic, topic);
+        audit::log_decision(access.requester(), action, &access.api, &decision);
+        decision.allowed
+    }
+
     /// Whether a list shows them this topic.
     pub(crate) fn can_see_topic(&self, name: &str) -> bool {
         self.access.as_ref().is_none_or(|access| access.can_see(ResourceKind::Topic, name))

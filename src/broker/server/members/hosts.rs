@@ -7,7 +7,7 @@
 
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -23,7 +23,7 @@ use crate::{
         Image,
         acls::{Acls, Operation, Permission, ResourceKind, WILDCARD},
     },
-    net::{ConnInfo, resolver},
+    net::{ConnInfo, own_sockets, resolver},
     security::authorizer::is_from,
     server::context::Admin,
 };
@@ -56,6 +56,13 @@ pub(super) fn names(node: &dyn Admin, image: &Image) -> BTreeSet<String> {
     names
 }
 
+/// Whether `address` is one of the hosts, without waiting for a look-up.
+pub(crate) fn is_known(node: &dyn Admin, address: IpAddr) -> bool {
+    let image = node.image();
+    is_listed(node, &image, address)
+        || names(node, &image).iter().any(|name| resolver::resolved_to(name, address))
+}
+
 /// Whether one of `names` has `address`.
 pub(super) async fn resolve_to(names: &BTreeSet<String>, address: IpAddr) -> bool {
     let matches = move |name: String| async move { resolver::resolves_to(&name, address).await };
@@ -77,11 +84,13 @@ pub(super) fn has_own_acl(acls: &Acls, address: IpAddr) -> bool {
 }
 
 /// An anonymous connection to the inter-broker listener, which has ClusterAction if it comes from
-/// one of the hosts.
+/// this broker itself, or from the host that another broker advertises for that listener. This
+/// host alone does not count: a proxy on it forwards remote clients.
 #[derive(Debug)]
 pub(crate) struct AnonymousPeer {
     node: Arc<dyn Admin>,
-    address: IpAddr,
+    from: SocketAddr,
+    to: SocketAddr,
     /// It stays set: an outage of DNS must not stop replication.
     is_known: AtomicBool,
 }
@@ -93,18 +102,28 @@ impl AnonymousPeer {
             && node.settings().admits_brokers_by_host(&conn.listener);
         is_candidate.then(|| {
             // A request cannot wait for DNS, so the look-ups run during the handshake.
-            names(&**node, &node.image()).iter().for_each(|name| resolver::prefetch(name));
-            let (node, address) = (Arc::clone(node), conn.peer.ip());
-            Arc::new(Self { node, address, is_known: AtomicBool::new(false) })
+            other_brokers(&**node, &node.image()).for_each(resolver::prefetch);
+            Arc::new(Self {
+                node: Arc::clone(node),
+                from: conn.peer,
+                to: conn.local,
+                is_known: AtomicBool::new(false),
+            })
         })
     }
 
     pub(crate) fn is_on_cluster_host(&self, image: &Image) -> bool {
-        let has_address = |name: &String| resolver::resolved_to(name, self.address);
+        let has_address = |name| resolver::resolved_to(name, self.from.ip());
         let is_known = self.is_known.load(Relaxed)
-            || is_listed(&*self.node, image, self.address)
-            || names(&*self.node, image).iter().any(has_address);
+            || own_sockets::contains(self.from, self.to)
+            || other_brokers(&*self.node, image).any(has_address);
         self.is_known.fetch_or(is_known, Relaxed);
         is_known
     }
+}
+
+/// The hosts that the other brokers advertise for the inter-broker listener.
+fn other_brokers<'a>(node: &'a dyn Admin, image: &'a Image) -> impl Iterator<Item = &'a str> {
+    let others = image.brokers().iter().filter(|broker| broker.id != node.node_id());
+    others.filter_map(|b| b.endpoint(&node.settings().inter_broker_listener)).map(|e| &*e.host)
 }

@@ -3,14 +3,18 @@
 //! A node that authenticates needs ClusterAction, if there is an authorizer. In a secured cluster,
 //! a caller that does not authenticate must come from one of the cluster's `hosts`, whatever the
 //! authorizer allows; or it must be a node that the cluster has [`registered`]. From those hosts,
-//! it needs ClusterAction only if another controller listener authenticates.
+//! it needs ClusterAction only if another controller listener authenticates. Until a controller
+//! has caught up after its start, it cannot rule out that the cluster is secured.
 
 pub(super) mod hosts;
 pub mod registered;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -29,13 +33,16 @@ use crate::{
         acls::{CLUSTER, Operation, ResourceKind},
     },
     net::{nonce, resolver},
-    quorum::Gate,
+    quorum::{Gate, MetadataSource, Security},
     security::{
         authorizer::{Authorizer, Requester},
         kerberos::Service,
         login::{AuthFailure, Exchange, Identity, Known, Progress},
     },
-    server::{context::Admin, controller::Controller},
+    server::{
+        context::{Admin, Role},
+        controller::Controller,
+    },
 };
 
 /// How often the metadata is checked for new hosts. The resolver limits the look-ups themselves.
@@ -45,6 +52,9 @@ const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct Members {
     controller: Arc<Controller>,
+    source: Arc<dyn MetadataSource>,
+    /// It stays set: a later election does not take away what the controller knows.
+    has_caught_up: AtomicBool,
     listener: String,
     opts: Option<Arc<ListenerSasl>>,
     authorizer: Option<Arc<Authorizer>>,
@@ -60,6 +70,7 @@ impl Members {
     #[must_use]
     pub fn at(
         controller: &Arc<Controller>,
+        source: Arc<dyn MetadataSource>,
         listener: &str,
         bootstrap: &Arc<Image>,
         directory: Uuid,
@@ -76,6 +87,8 @@ impl Members {
 
         Self {
             controller: Arc::clone(controller),
+            source,
+            has_caught_up: AtomicBool::new(false),
             listener: listener.to_owned(),
             opts,
             authorizer: Authorizer::of(&controller.settings),
@@ -89,6 +102,15 @@ impl Members {
     fn image(&self) -> Arc<Image> {
         let image = self.controller.image();
         if image.is_blank() { Arc::clone(&self.bootstrap) } else { image }
+    }
+
+    fn has_caught_up(&self) -> bool {
+        if !self.has_caught_up.load(Relaxed) {
+            let committed = self.source.high_watermark();
+            let has_all = self.controller.image().position.offset + 1 >= committed;
+            self.has_caught_up.fetch_or(has_all, Relaxed);
+        }
+        self.has_caught_up.load(Relaxed)
     }
 
     async fn is_cluster_host(&self, address: IpAddr) -> bool {
@@ -111,9 +133,14 @@ fn voter_hosts(controller: &Controller) -> Vec<String> {
 
 /// A dedicated controller's own file need not show that its brokers are secured. It cannot know
 /// their hosts either, so it stays open while they join a new cluster, which has no topic yet.
-fn is_secured(controller: &Controller, image: &Image) -> bool {
-    controller.settings.is_secured()
+fn is_secured(controller: &dyn Admin, image: &Image) -> bool {
+    controller.settings().is_secured()
         || (!image.topics().is_empty() && image.brokers().iter().any(|b| registered::is_secured(b)))
+}
+
+/// Whether `node` is a controller that would admit any host now.
+pub(super) fn is_open_controller(node: &dyn Admin) -> bool {
+    node.role() == Role::Controller && !is_secured(node, &node.image())
 }
 
 async fn follow_metadata(controller: Arc<Controller>, known: Arc<KnownNodes>) {
@@ -125,7 +152,7 @@ async fn follow_metadata(controller: Arc<Controller>, known: Arc<KnownNodes>) {
         let requires_certificates = controller.settings.controller_tls.as_ref();
         let requires_certificates =
             requires_certificates.is_some_and(|tls| tls.client_auth == ClientAuth::Required);
-        if !requires_certificates && is_secured(&controller, &image) {
+        if !requires_certificates && is_secured(&*controller, &image) {
             let names = hosts::names(&*controller, &image).into_iter();
             names.chain(voter_hosts(&controller)).for_each(|name| resolver::prefetch(&name));
         }
@@ -203,10 +230,30 @@ impl Gate for Members {
     fn admits_anonymous(&self, host: IpAddr) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let image = self.image();
-            !is_secured(&self.controller, &image)
+            self.security() == Security::Open
                 || (self.authorizer.is_some() && hosts::has_own_acl(image.acls(), host))
                 || self.is_cluster_host(host).await
         })
+    }
+
+    fn security(&self) -> Security {
+        // Before the image, which must be at least as new.
+        let has_caught_up = self.has_caught_up();
+        if is_secured(&*self.controller, &self.image()) {
+            Security::Secured
+        } else if has_caught_up {
+            Security::Open
+        } else {
+            Security::Unknown
+        }
+    }
+
+    fn may_be_voter(&self, node: NodeId, directory: Uuid) -> bool {
+        let voters = self.controller.handle.voters();
+        let directory_of = |id| voters.iter().find(|v| v.id == id).map(|v| v.directory_id);
+        // A controller that joins a dynamic quorum learns the voters only from their leader.
+        directory_of(self.controller.node_id).is_none()
+            || directory_of(node).is_some_and(|known| known.is_zero() || known == directory)
     }
 
     fn knows(&self, node: NodeId, directory: Uuid) -> bool {

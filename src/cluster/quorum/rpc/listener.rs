@@ -38,7 +38,7 @@ use crate::{
         listener::canonical,
     },
     quorum::rpc::{
-        login::{self, Gate},
+        login::{self, Gate, Security},
         unknown_host::{self, CallCheck, UnknownHost},
     },
     security::{
@@ -245,17 +245,27 @@ async fn identify(
                      listener: {why}");
         Ok(Peer::Rejected)
     };
+    let mut excluded: Cut = Box::pin(pending());
     if let Some(gate) = gate
         && !gate.is_required()
         && stream.principal() == Principal::anonymous()
     {
         let is_grpc = stream.begins_with(HTTP2).await?;
+        let is_provisional = gate.security() != Security::Secured;
         if !gate.admits_anonymous(peer).await {
             if is_grpc {
-                return Ok(Peer::Unknown(UnknownHost::new(gate, from)));
+                return Ok(Peer::Unknown(UnknownHost::new(gate, from, is_provisional)));
             }
-            unknown_host::log_rejection(peer);
+            if is_provisional {
+                tracing::debug!(%peer, "Closing a connection: the controller has not caught up");
+            } else {
+                unknown_host::log_rejection(peer);
+            }
             return Ok(Peer::Rejected);
+        }
+        if is_provisional {
+            let gate = Arc::clone(gate);
+            excluded = Box::pin(async move { unknown_host::await_exclusion(&*gate, peer).await });
         }
     }
 
@@ -300,6 +310,7 @@ async fn identify(
         tokio::select! {
             () = revoked => {}
             () = by_crl => {}
+            () = excluded => {}
         }
     });
     Ok(Peer::Node { revoked, lifetime })

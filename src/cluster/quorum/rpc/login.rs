@@ -62,6 +62,14 @@ pub trait Gate: Send + Sync + fmt::Debug {
     fn admits_anonymous(&self, _host: IpAddr) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(true))
     }
+    /// Whether the cluster is secured, as far as this controller knows.
+    fn security(&self) -> Security {
+        Security::Secured
+    }
+    /// Whether this controller may need `node` to catch up, while its security is unknown.
+    fn may_be_voter(&self, _node: NodeId, _directory: Uuid) -> bool {
+        false
+    }
     /// Whether `node`, with this metadata directory, is a node that the cluster already has.
     fn knows(&self, _node: NodeId, _directory: Uuid) -> bool {
         false
@@ -70,6 +78,17 @@ pub trait Gate: Send + Sync + fmt::Debug {
     fn session_lifetime(&self, _identity: &Identity) -> Option<Duration> {
         None
     }
+}
+
+/// See [`Gate::security`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Security {
+    /// Every host is admitted.
+    Open,
+    /// The metadata has not caught up since the start. Other hosts have to try again.
+    Unknown,
+    /// Only the cluster's hosts and nodes are admitted.
+    Secured,
 }
 
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {

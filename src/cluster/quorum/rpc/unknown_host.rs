@@ -18,7 +18,7 @@ use std::{
 use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor};
 
 use super::{
-    login::Gate,
+    login::{Gate, Security},
     network::{DIRECTORY_ID, NODE_ID},
 };
 use crate::{
@@ -32,6 +32,21 @@ use crate::{
 /// host is checked again.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How often an open connection checks whether the cluster has become secured.
+const SECURITY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Completes when the cluster is secured and does not admit `host`. A node that it knows connects
+/// again, and is then served by its directory id.
+pub(super) async fn await_exclusion(gate: &dyn Gate, host: IpAddr) {
+    while gate.security() != Security::Secured {
+        tokio::time::sleep(SECURITY_INTERVAL).await;
+    }
+    if gate.admits_anonymous(host).await {
+        pending::<()>().await;
+    }
+    tracing::info!(peer = %host, "Closing a connection to check it again: the cluster is secured");
+}
+
 /// One such connection.
 #[derive(Debug)]
 pub(super) struct UnknownHost {
@@ -39,29 +54,38 @@ pub(super) struct UnknownHost {
     from: SocketAddr,
     is_served: AtomicBool,
     is_logged: AtomicBool,
+    /// Whether it was opened before the cluster was known to be secured.
+    is_provisional: bool,
 }
 
 impl UnknownHost {
-    pub(super) fn new(gate: &Arc<dyn Gate>, from: SocketAddr) -> Arc<Self> {
+    pub(super) fn new(gate: &Arc<dyn Gate>, from: SocketAddr, is_provisional: bool) -> Arc<Self> {
         let (is_served, is_logged) = Default::default();
-        Arc::new(Self { gate: Arc::clone(gate), from, is_served, is_logged })
+        Arc::new(Self { gate: Arc::clone(gate), from, is_served, is_logged, is_provisional })
     }
 
-    /// Completes if the peer has not proven in time to be a node.
+    /// Completes if the peer has not proven in time to be a node, or has to prove it again.
     pub(super) async fn await_timeout(&self) {
         tokio::time::sleep(PROOF_TIMEOUT).await;
-        if self.is_served.load(Relaxed) {
-            pending::<()>().await;
+        match (self.is_served.load(Relaxed), self.is_provisional) {
+            (true, true) => await_exclusion(&*self.gate, self.from.ip()).await,
+            (true, false) => pending().await,
+            (false, _) => {}
         }
     }
 
-    fn is_node(&self, meta: &MetadataMap) -> bool {
+    fn is_node(&self, meta: &MetadataMap, security: Security) -> bool {
         let text = |name| meta.get(name).and_then(|value| value.to_str().ok());
         let node = text(NODE_ID).and_then(|id| id.parse().ok()).map(NodeId);
         let directory = text(DIRECTORY_ID).and_then(|id| id.parse().ok());
 
+        let is_known = |(node, directory)| {
+            self.gate.knows(node, directory)
+                || (security == Security::Unknown && self.gate.may_be_voter(node, directory))
+        };
+
         // DescribeQuorum shows directory ids, so they must not override an authorizer's denial.
-        node.zip(directory).is_some_and(|(node, directory)| self.gate.knows(node, directory))
+        node.zip(directory).is_some_and(is_known)
             && self.gate.is_member(&Principal::anonymous(), self.from)
     }
 }
@@ -73,9 +97,15 @@ pub(super) struct CallCheck(pub(super) Option<Arc<UnknownHost>>);
 impl Interceptor for CallCheck {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let Some(peer) = &self.0 else { return Ok(request) };
-        if peer.is_node(request.metadata()) {
+        let security = if peer.is_provisional { peer.gate.security() } else { Security::Secured };
+        if security == Security::Open || peer.is_node(request.metadata(), security) {
             peer.is_served.store(true, Relaxed);
             return Ok(request);
+        }
+        if security == Security::Unknown {
+            return Err(Status::unavailable(
+                "the controller has not caught up with the quorum yet",
+            ));
         }
 
         if !peer.is_logged.swap(true, Relaxed) {

@@ -7,6 +7,8 @@
 //!   working directory.
 //! - Apache Kafka and releases up to 0.6.0 have the same names in `/tmp`. A node that was formatted
 //!   there stays there, or an upgrade would present it as empty.
+//! - So would a release that is unpacked beside the last one. Its node is neither formatted nor
+//!   started. It does not adopt the other's data, because that release is about to be deleted.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +16,13 @@ use super::{
     Origin, Sources, container,
     given::{self, Given, Reader},
 };
-use crate::config::{meta_properties::META_PROPERTIES, value::split_list};
+use crate::{
+    base::{NodeId, ports::Fs},
+    config::{
+        meta_properties::{META_PROPERTIES, META_PROPERTIES_BYTES_MAX, MetaProperties},
+        value::split_list,
+    },
+};
 
 const PLACEHOLDER: &str = "${data.dir}/";
 /// The default of `log.dir`.
@@ -40,10 +48,30 @@ pub fn resolve(entry: &str, sources: &Sources<'_>) -> Option<PathBuf> {
     Some(if !is_formatted(&own) && (is_formatted(&old) || is_volume) { old } else { own })
 }
 
+/// The directory `name` of an installation beside `root`'s, if only that one is formatted for
+/// `node`.
+fn find_left_behind(fs: &dyn Fs, root: &Path, name: &str, node: NodeId) -> Option<PathBuf> {
+    let is_formatted = matches!(fs.stat(&root.join(name).join(META_PROPERTIES)), Ok(Some(_)));
+    if is_formatted || !root.ends_with("data") || root == Path::new(container::DATA) {
+        return None;
+    }
+
+    let parent = root.parent()?.parent()?;
+    let siblings = fs.read_dir(parent).ok()?.into_iter();
+    let is_of_node = |dir: &PathBuf| {
+        let bytes = fs.read(&dir.join(META_PROPERTIES), META_PROPERTIES_BYTES_MAX);
+        let meta = MetaProperties::parse(&String::from_utf8_lossy(&bytes.unwrap_or_default()));
+        meta.is_ok_and(|meta| meta.node_id == Some(node))
+    };
+    siblings.map(|s| parent.join(s.name).join("data").join(name)).filter(is_of_node).max()
+}
+
 /// Adds the default directory if none is given, and resolves the placeholder.
 pub(super) fn apply(given: &mut Vec<Given>, sources: &Sources<'_>, reader: &mut Reader) {
     let Some(root) = &sources.data_dir else { return };
     let known = given::by_name(given);
+    let node = known.get("node.id").or_else(|| known.get("broker.id"));
+    let node = node.and_then(|id| id.trim().parse().ok()).map(NodeId);
     if !known.contains_key("log.dirs") && !known.contains_key("log.dir") {
         let (name, value) = ("log.dir".to_owned(), DEFAULT.to_owned());
         given.push(Given { name, value, origin: Origin::Default });
@@ -65,6 +93,20 @@ pub(super) fn apply(given: &mut Vec<Given>, sources: &Sources<'_>, reader: &mut 
         let mut entries = split_list(value);
         for entry in &mut entries {
             let Some(dir) = resolve(entry, sources) else { continue };
+            if let Some((fs, node)) = sources.files.zip(node)
+                && let Some(name) = entry.strip_prefix(PLACEHOLDER)
+                && let Some(other) = find_left_behind(fs, root, name, node)
+            {
+                let (own, other) = (root.join(name), other.display());
+                let rule = format!(
+                    "{} is not formatted, but {other} of another installation has the data of \
+                     node {node}: stop that node and move its directory into {}, or set log.dirs \
+                     to an absolute path",
+                    own.display(),
+                    root.display()
+                );
+                reader.problem(Some(origin.clone()), key, Some(value), rule);
+            }
             *entry = dir.display().to_string();
             if !dir.starts_with(root) {
                 let text = format!(
@@ -83,7 +125,6 @@ pub(super) fn apply(given: &mut Vec<Given>, sources: &Sources<'_>, reader: &mut 
 mod tests {
     use super::*;
     use crate::{
-        base::ports::Fs as _,
         config::{ServerConfig, load::warning, server::tests::COMBINED},
         testing::fs::SimFs,
     };
@@ -95,7 +136,7 @@ mod tests {
         let fs = SimFs::new(0);
         for file in files.iter().map(Path::new) {
             fs.create_dir_all(file.parent().unwrap()).unwrap();
-            fs.write_atomic(file, b"").unwrap();
+            fs.write_atomic(file, b"version=1\nnode.id=1\ncluster.id=c\n").unwrap();
         }
         let (text, data_dir) = (format!("{COMBINED}{line}"), Some(root.into()));
         let sources =
@@ -132,6 +173,20 @@ mod tests {
             let moved = load("/v/data", line, &[&old, &own]);
             assert_eq!(moved, Ok((format!("/v/data/{name}"), Vec::new())));
         }
+    }
+
+    #[test]
+    fn a_new_release_does_not_leave_the_data_of_the_last_one_behind() {
+        let [old, own] =
+            ["r1", "r2"].map(|at| format!("/v/{at}/data/kraft-combined-logs/meta.properties"));
+        let error = load("/v/r2/data", SHIPPED, &[&old]).unwrap_err();
+        assert!(error.contains("/v/r1/data/kraft-combined-logs of another"), "{error}");
+        assert!(error.contains("move its directory into /v/r2/data"), "{error}");
+
+        assert!(load("/v/r2/data", SHIPPED, &[&old, &own]).is_ok());
+        assert!(load("/v/r2/data", "log.dirs=/v/r2/data/kraft-combined-logs", &[&old]).is_ok());
+        let other_node = format!("{SHIPPED}\nnode.id=2\ncontroller.quorum.voters=2@localhost:9093");
+        assert_eq!(load("/v/r2/data", &other_node, &[&old]).err(), None);
     }
 
     #[test]

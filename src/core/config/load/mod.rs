@@ -326,7 +326,7 @@ struct Loader {
     /// Keys without a meaning here, with the line that says so.
     ignored: BTreeMap<String, Warning>,
     /// Ignored keys that were meant as a protection, with their origin and its name.
-    mistaken: BTreeMap<String, (Origin, String)>,
+    mistaken: BTreeMap<String, (Setting, &'static str)>,
 }
 
 impl Loader {
@@ -400,8 +400,8 @@ impl Loader {
         let (name, origin) = (given.name.as_str(), given.origin.clone());
         let (prefix, base) = split_listener_prefix(name);
         if let Some(key) = protections::find_intended(base) {
-            let intended = format!("{}{key}", name.strip_suffix(base).unwrap_or_default());
-            self.mistaken.insert(name.to_owned(), (origin.clone(), intended));
+            let setting = Setting { value: given.value.clone(), origin: origin.clone() };
+            self.mistaken.insert(name.to_owned(), (setting, key));
         }
 
         if let Some(why) = ignored::find(base) {
@@ -413,6 +413,9 @@ impl Loader {
             return;
         }
         let hint = match (keys::nearest(base), prefix, &origin) {
+            _ if let Some(line) = protections::converted_line(base, &given.value) => {
+                format!("; did you mean {line}?")
+            }
             (Some(near), Some(_), _) => format!("; did you mean …{near}?"),
             (Some(near), None, Origin::Environment(variable)) => {
                 format!("; did you mean {}?", environment::like(variable, near))
@@ -440,16 +443,22 @@ impl Loader {
     }
 
     fn finish(mut self) -> Result<Loaded, Problems> {
-        for (name, (origin, intended)) in self.mistaken {
-            if self.settings.contains_key(&intended) {
+        for (name, (Setting { value, origin }, key)) in self.mistaken {
+            let base = split_listener_prefix(&name).1;
+            let intended = format!("{}{key}", name.strip_suffix(base).unwrap_or_default());
+            let given = |key: &str| self.settings.get(key).map(|setting| setting.value.as_str());
+            if self.settings.contains_key(&intended)
+                || !protections::would_protect_more((base, &value), key, given)
+            {
                 continue;
             }
             let fix = match &origin {
+                _ if let Some(line) = protections::converted_line(base, &value) => line,
                 Origin::Environment(variable) => environment::like(variable, &intended),
                 _ => intended,
             };
             let rule = format!(
-                "no such server configuration key, so the default would apply; did you mean {fix}?"
+                "no such server configuration key, so a weaker value would apply; did you mean {fix}?"
             );
             self.reader.problem(Some(origin), &name, None, rule);
         }

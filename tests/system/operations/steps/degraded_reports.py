@@ -212,7 +212,8 @@ def find_fault(report: Report, healthy: Result, result: Result, troubles: set[st
     """The kind of violation, and its reason."""
     if result.code not in (0, 1) or "panicked" in result.stderr:
         return "report-hangs" if result.code == -1 else "report-crashes", "it must end with a result or an error"
-    if not result.code and "hidden" not in troubles and re.search(OUTAGE, result.stderr):
+    is_probe = report.line == "broker-api-versions"
+    if not result.code and not is_probe and "hidden" not in troubles and re.search(OUTAGE, result.stderr):
         return "incomplete-success", "an answer that an outage left incomplete must exit with 1"
     if (result.code or WARNING in result.stderr) and names_cause(healthy, result, troubles):
         return None
