@@ -86,7 +86,7 @@ pub(super) fn start(
     let timeout = u64::try_from(config.net.request_timeout_ms).unwrap_or(0).max(1);
     let request_timeout = Duration::from_millis(timeout);
     let credentials = certificates::between_brokers(config, world);
-    let peers = PeerConfig { request_timeout, credentials, ..PeerConfig::new() };
+    let peers = PeerConfig { request_timeout, credentials, ..PeerConfig::of_broker() };
     let persister = Persister::start(states.clone(), broker.clone(), peers);
     (states, Arc::new(persister))
 }
