@@ -52,13 +52,12 @@ pub use observe::{
     relay::{Relay, UNRELATED, continues},
     source::{MetadataSource, Subscription},
 };
-pub use rpc::login::Security;
 pub(crate) use rpc::network::status_text;
 pub(crate) use rpc::peer_check::PeerCheck;
 pub use rpc::{
     dial::{Connection, Dial, TcpDial, TlsDial},
     listener::{ControllerListener, KafkaConnections, serve},
-    login::{Gate, LoginDial},
+    login::{Gate, LoginDial, Security},
     network::Caller,
     probe::probe,
 };

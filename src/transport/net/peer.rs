@@ -232,7 +232,7 @@ impl PeerClient {
     /// Boxed, because connecting sends requests.
     fn follow_move(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let Origin { host, port, config, watch } = &mut *self.origin;
+            let Origin { host, port, config, watch, .. } = &mut *self.origin;
             *watch = MoveWatch::start(host, &self.stream.socket);
             let connecting = Self::connect(host, *port, config);
             let replaced = timeout(dial::MOVE_TIMEOUT, connecting).await;
