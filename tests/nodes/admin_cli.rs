@@ -79,7 +79,7 @@ fn life_of_a_topic(node: &Node) {
     assert_eq!(lines.len(), 3);
     assert_eq!(text_of(&format!("--describe --topic-id {id}")), described);
     assert_eq!(text_of("--describe --under-replicated-partitions"), "");
-    assert_eq!(text_of("--describe --topics-with-overrides").lines().count(), 2);
+    assert_eq!(text_of("--describe --topics-with-overrides").lines().count(), 1);
 
     assert_eq!(text_of("--alter --topic t.1 --partitions 3"), "");
     assert_eq!(text_of("--describe --topic t.1").lines().count(), 4);

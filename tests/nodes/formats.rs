@@ -13,7 +13,7 @@
 //!   and 11 are files that a crash leaves, whose samples their own tests open.
 //! * 10: version 0.5.0. The same, with restore points.
 //!
-//! This build writes format 13. The samples of formats 12 and 13 are single files and objects, which
+//! This build writes format 16. The samples from format 12 on are single files and objects, which
 //! unit tests read.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.

@@ -216,7 +216,7 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
     ),
     (
         "tests/nodes/share/dead_letters.rs",
-        "a_queue_that_may_not_be_one_holds_nothing_up",
+        "dead_letters_wait_until_their_queue_may_be_one",
         &[
             "errors.deadletterqueue.auto.create.topics.enable",
             "errors.deadletterqueue.topic.name.prefix",
@@ -368,7 +368,7 @@ fn every_dynamic_key_takes_effect_while_the_broker_runs() {
         alter(node, "1", own().map(|r| (r.0, None)).collect()).await;
         check("for all brokers again", all());
         alter(node, "", own().map(|r| (r.0, None)).collect()).await;
-        alter(node, "", vec![("min.insync.replicas", Some("1"))]).await;
+        alter(node, "", vec![("min.insync.replicas", None)]).await;
         assert_eq!(seen(node), before);
     });
     runtime.shutdown_background();

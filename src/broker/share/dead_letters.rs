@@ -1,11 +1,11 @@
 //! Records that a share group is done with although nobody accepted them (KIP-1191): what a share
 //! partition gives to the group's dead-letter queue, and the way there. Synchronous.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use futures::future::BoxFuture;
-use tokio::sync::Semaphore;
 
+use super::Permits;
 use crate::{base::Offset, coordinator::share_state::persister::ShareKey};
 
 /// Why records are given up.
@@ -40,6 +40,6 @@ pub trait DeadLetterQueues: Send + Sync + fmt::Debug {
         key: ShareKey,
         leader_epoch: i32,
         letters: Vec<DeadLetters>,
-        permits: Arc<Semaphore>,
+        permits: Permits,
     ) -> BoxFuture<'static, ()>;
 }

@@ -34,4 +34,4 @@ pub mod settings;
 mod stats;
 pub(crate) mod table_driver;
 
-pub use table_driver::SharePartitions;
+pub use table_driver::{Permits, SharePartitions};

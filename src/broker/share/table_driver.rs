@@ -47,6 +47,9 @@ const TO_QUEUES_MAX: usize = 8;
 /// What becomes of acknowledgements.
 pub(crate) type Acked = Result<(), ErrorCode>;
 
+/// Limits how many share partitions write to dead-letter queues at once.
+pub type Permits = Arc<Semaphore>;
+
 /// What a slot is.
 #[derive(Debug)]
 pub(super) enum Role {
@@ -111,7 +114,7 @@ pub(super) struct Inner {
     pub(super) clock: Arc<dyn Clock>,
     queues: Arc<dyn DeadLetterQueues>,
     /// So many pieces go to dead-letter queues at a time: each reads a part of a log.
-    to_queues: Arc<Semaphore>,
+    to_queues: Permits,
     pub(super) runtime: Handle,
     sessions: Mutex<ShareSessions>,
     pub(super) acknowledged: AckCounts,

@@ -115,16 +115,14 @@ fn what_is_left_in_a_directory_is_not_taken_for_a_new_cluster() {
 }
 
 #[test]
-fn a_later_run_finds_its_topics_and_rejects_a_config_without_effect() {
+fn a_later_run_finds_its_topics_and_takes_another_config() {
     let dir = tempfile::tempdir().unwrap();
     let words = format!("--dir {} --topic t --config", dir.path().display());
-    for _run in 0..2 {
-        let mut dev = Controlled::start(1, &format!("{words} min.insync.replicas=1"));
+    // A run fails if a stored value shadows its own.
+    for value in [1, 1, 2] {
+        let mut dev = Controlled::start(1, &format!("{words} min.insync.replicas={value}"));
         assert_eq!(dev.leader("t"), 1);
     }
-
-    let error = failure(&mut command(&format!("{words} min.insync.replicas=2")));
-    assert!(error.contains("min.insync.replicas=2 has no effect"), "{error}");
 }
 
 #[test]

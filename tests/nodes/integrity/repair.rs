@@ -333,17 +333,16 @@ fn a_stopped_node_is_scrubbed_as_its_own_user() {
     node.stop();
     let index = segment(&node, "t-0").with_extension("index");
     fs::remove_file(&index).unwrap();
-    if rustix::process::geteuid().is_root() {
-        fs::set_permissions(node.dir.parent().unwrap(), fs::Permissions::from_mode(0o755)).unwrap();
-        assert!(
-            Command::new("chown")
-                .args(["-R", "4321:4321"])
-                .arg(&node.dir)
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
+    // The node runs as the test's user, so its files get their owner after each run.
+    let dir = node.dir.clone();
+    let give_to_own_user = || {
+        if rustix::process::geteuid().is_root() {
+            fs::set_permissions(dir.parent().unwrap(), fs::Permissions::from_mode(0o755)).unwrap();
+            let status = Command::new("chown").args(["-R", "4321:4321"]).arg(&dir).status();
+            assert!(status.unwrap().success());
+        }
+    };
+    give_to_own_user();
     run(&scrub, 0, &["derived files rebuilt", "Checked: the metadata in "]);
     assert_eq!(index.metadata().unwrap().uid(), node.data.metadata().unwrap().uid());
     run(&format!("{scrub} --topic none"), 1, &["NOT CHECKED"]);
@@ -353,6 +352,7 @@ fn a_stopped_node_is_scrubbed_as_its_own_user() {
     eventually("the logs are open", || node.metadata().is_some());
     http(&node, "/healthz?integrity", 503, &["50 to 59"]);
     node.stop();
+    give_to_own_user();
     edit(&node, "__cluster_metadata-0", 2, flip);
     run(&scrub, 1, &["CORRUPT: __cluster_metadata-0: "]);
 }

@@ -128,8 +128,9 @@ impl CommandContext<'_> {
                     format!("The topic '{name}' does not exist."),
                 )
             };
-            topics.insert(self.image().topics().id_of(name).ok_or_else(unknown)?, name);
-            self.check_factor_policy(name, 0, factor)?;
+            let topic = self.image().topics().by_name(name).ok_or_else(unknown)?;
+            topics.insert(topic.id, name);
+            self.check_factor_policy(name, topic.replication_factor(), factor)?;
         }
         let states = self.broker_states();
         self.require_reports(&states)?;

@@ -42,6 +42,8 @@ pub(super) fn is_protection(key: &str) -> bool {
 /// does not exist, or has the name of the topic config.
 pub(super) fn find_intended(name: &str) -> Option<&'static str> {
     let intended = match (keys::topic_key(name), ignored::find(name)) {
+        // Such as `//log.retention.ms`, which was meant as a comment.
+        _ if name.starts_with(|c: char| c.is_ascii_punctuation()) => None,
         (Some(topic), _) => topic.broker_key,
         (None, Some(_)) => None,
         (None, None) if unknown_unit(name).is_some() => Some("log.retention.ms"),
