@@ -28,8 +28,8 @@ from .addresses import NODES
 from .control_plane import ApiError, ControlPlane, Json
 from .network import Network
 
-IMAGE_PROGRAMS = ["cat", "curl", "grep", "mkdir", "mv", "readlink", "rm", "sed", "sha256sum", "sleep", "timeout",
-                  "touch"]
+IMAGE_PROGRAMS = ["base64", "cat", "curl", "grep", "head", "mkdir", "mv", "readlink", "rm", "sed", "sha256sum", "sleep",
+                  "timeout", "touch"]
 ZONE = "topology.kubernetes.io/zone"
 Files = dict[str, bytes]
 
