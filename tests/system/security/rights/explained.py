@@ -29,7 +29,7 @@ EXPLAINED = [
     Explained(["broker: Metadata"], [f"{NEW}.ErrorCode = 3"],
               [f"{NEW}.ErrorCode = 0", f"{NEW}.Partitions[0]", f"{NEW}.Partitions[0].ErrorCode = 0"],
               "a topic that a client has made is told at once",
-              ["2 of 2 rules", "rules on beginnings", "a certificate", "a deleted user", "super user"]),
+              ["2 of 2 rules", "rules on beginnings", "a certificate", "super user"]),
     *(Explained(both("CreateTopics"), [], [f"Topics[{topic}].Configs[vltava.mirror.origin]" for topic in topics],
                 "the key is ours")
       for topics in [["made"], ["orders-absent"], ["made", "orders-absent"]]),

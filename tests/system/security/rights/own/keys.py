@@ -25,7 +25,7 @@ SCRUB, MANAGE, TIER = 22092, 22093, 22094
 #: Cluster-wide dynamic keys, each with a valid value.
 DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
            "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1",
-           "vltava.topic.undelete.purge.early": "false",
+           "vltava.topic.undelete.purge.early": "false", "vltava.controller.allowed.hosts": LOCAL,
            "vltava.remote.storage.max.age.ms": "1", "vltava.remote.storage.backup.age.ms": "-1",
            "vltava.remote.storage.backup.retention.ms": "1", "vltava.remote.storage.delete.grace.ms": "1", "vltava.deletion.hold": "false",
            "vltava.policy.mode": "log", "vltava.policy.topic.configs": "retention.ms:1..", "vltava.policy.topic.fixed": "segment.ms",
