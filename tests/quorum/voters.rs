@@ -300,6 +300,30 @@ async fn a_controller_that_is_slow_to_join_stays_a_learner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_learns_of_a_leader_that_its_log_lacks() {
+    let mut c = Cluster::new(true);
+    c.up(1, &[1]).await;
+    c.up(2, &[]).await;
+    c.up(3, &[]).await;
+    c.voters_are(&[1, 2, 3]).await;
+    c.commit("after the change").await;
+    c.kill(1).await;
+    let (leader, _) = c.leader().await;
+
+    // Node 4 is told of the follower alone.
+    let port = c.ports.remove(&leader).unwrap();
+    c.up(4, &[]).await;
+    c.ports.insert(leader, port);
+    let named = timeout(LONG, async {
+        while c.members[&4].quorum.named_leader().is_none() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    });
+    named.await.expect("the follower names the leader");
+    c.all_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_disk_joins_by_itself() {
     let mut c = Cluster::new(true);
     c.up(1, &[1]).await;

@@ -123,6 +123,13 @@ struct Running {
 }
 
 impl Quorum {
+    /// The leader that another controller has last named. It may have become a voter while this
+    /// node was down, and must be admitted before it can send the log that says so.
+    #[must_use]
+    pub fn named_leader(&self) -> Option<Voter> {
+        self.changes.peers.named_leader.borrow().clone()
+    }
+
     /// Opens the log in `dir` and starts the member. It responds to peers once [`Quorum::routes`]
     /// are served. The only voter is elected before this returns or shortly after.
     ///

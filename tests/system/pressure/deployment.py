@@ -25,7 +25,7 @@ KAFKA = "kafka"
 SETUP_SECONDS = 180
 GROUP, TRANSACTION = 0, 1
 
-#: What the shipped file sets for a single node, as it should be for three; and its backlog, for Kafka too.
+#: Vltava's defaults for three nodes, and the shipped file's backlog, which Kafka needs to be told.
 SETTINGS = {"default.replication.factor": "3", "min.insync.replicas": "2", "transaction.state.log.min.isr": "2",
             "share.coordinator.state.topic.replication.factor": "3", "share.coordinator.state.topic.min.isr": "2",
             "socket.listen.backlog.size": "1024"}

@@ -122,6 +122,7 @@ impl Members {
         let voters = voter_hosts(&self.controller);
         let mut names = hosts::names(&*self.controller, &image);
         names.extend(voters.iter().cloned());
+        names.extend(self.controller.handle.named_leader().map(|leader| leader.host));
         hosts::resolve_to(&names, address).await
             || names.iter().any(|name| resolver::was_lost_with(name, address, &voters))
     }

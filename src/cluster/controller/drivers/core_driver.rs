@@ -195,6 +195,12 @@ impl ControllerHandle {
         *self.quorum.leadership().borrow()
     }
 
+    /// See [`Quorum::named_leader`].
+    #[must_use]
+    pub fn named_leader(&self) -> Option<Voter> {
+        self.quorum.named_leader()
+    }
+
     /// Where the voters listen.
     #[must_use]
     pub fn voters(&self) -> Vec<Voter> {

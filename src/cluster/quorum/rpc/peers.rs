@@ -54,6 +54,8 @@ pub(crate) struct Peers {
     /// Those that respond, but not as controllers do.
     pub(crate) suspects: Arc<Suspects>,
     pub(crate) distances: Distances,
+    /// The leader that another controller has last named. This node's log may not know it yet.
+    pub(crate) named_leader: watch::Sender<Option<Voter>>,
     is_closed: watch::Sender<bool>,
 }
 
@@ -75,6 +77,7 @@ impl Peers {
             known,
             suspects,
             distances,
+            named_leader: watch::Sender::default(),
             is_closed,
         })
     }

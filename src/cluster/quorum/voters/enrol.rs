@@ -66,6 +66,7 @@ impl Enrolment {
             let mut result = self.send_request(&whom).await;
             if let Err(Failed::Elsewhere(leader)) = result {
                 whom = leader.authority();
+                self.changes.peers.named_leader.send_replace(Some(leader));
                 result = self.send_request(&whom).await;
             }
             let why = match result {
