@@ -27,5 +27,6 @@ fn the_brokers_defaults_apply_where_it_has_any() {
     cluster.add(4, Roles::Broker, "");
     cluster.await_brokers();
     assert_eq!(auto_create(cluster.node(3), "own"), (6, 3));
-    assert_eq!(auto_create(cluster.node(4), "controllers"), (2, 1));
+    // The controller has no factor of its own, so it takes the one that a broker has.
+    assert_eq!(auto_create(cluster.node(4), "controllers"), (2, 3));
 }
