@@ -155,7 +155,7 @@ impl CommandContext<'_> {
     }
 
     /// An operator gives `topic` another replication factor, which is thus no default. The minimum
-    /// that an internal topic has stored for its old factor goes, unless a file sets it.
+    /// of an internal topic follows the factor, unless a file sets it.
     pub(super) fn choose_factor(&mut self, name: &str, old: usize, new: usize) {
         self.stop_growth(name);
 
@@ -166,16 +166,20 @@ impl CommandContext<'_> {
             None => configs.contains_key(PROTECTION),
         };
         let (old, new) = (defaults::min_isr(None, old), defaults::min_isr(None, new));
-        let is_stored = configs.get(MIN_ISR).is_some_and(|value| *value == old.to_string());
-        if is_unset
-            && is_stored
-            && old != new
-            && let Some(topic) = image.topics().by_name(name)
-        {
-            if new < old {
-                self.clear_elr_if_led(topic);
-            }
-            self.draft.push(min_isr_record(ConfigResource::topic(name), None));
+        let stored = configs.get(MIN_ISR);
+        let is_automatic = is_unset && stored.is_none_or(|value| *value == old.to_string());
+        let Some(topic) = image.topics().by_name(name).filter(|_| is_automatic && old != new)
+        else {
+            return;
+        };
+
+        // As at its creation, it does not inherit a minimum of 1 with three replicas.
+        let own = Some(new).filter(|_| new > old && self.inherited_min_isr() == Some(1));
+        if new < old {
+            self.clear_elr_if_led(topic);
+        }
+        if own.is_some() || stored.is_some() {
+            self.draft.push(min_isr_record(ConfigResource::topic(name), own));
         }
     }
 }

@@ -54,6 +54,7 @@ pub use observe::{
 };
 pub(crate) use rpc::network::status_text;
 pub(crate) use rpc::peer_check::PeerCheck;
+pub(crate) use rpc::unknown_host::reject_presumed_voter;
 pub use rpc::{
     dial::{Connection, Dial, TcpDial, TlsDial},
     listener::{ControllerListener, KafkaConnections, serve},

@@ -184,6 +184,16 @@ fn the_minimum_of_an_internal_topic_follows_a_new_factor() {
 }
 
 #[test]
+fn an_internal_topic_gets_its_minimum_back_with_its_third_replica() {
+    const TOPIC: &str = "__transaction_state";
+    let mut w = World::with(true, &[1, 2, 3, 4]);
+    w.create_keys(TOPIC, &[&[1, 2, 3]], &[(MIN_ISR, "2")]);
+    w.reassign(TOPIC, 0, Some(&[1, 2]));
+    w.reassign(TOPIC, 0, Some(&[1, 2, 4]));
+    assert_eq!(w.image().configs().topic(TOPIC)[MIN_ISR], "2");
+}
+
+#[test]
 fn a_changed_file_raises_the_minimum_that_an_internal_topic_has_stored() {
     const TOPIC: &str = "__transaction_state";
     let stored = |w: &World| w.image().configs().topic(TOPIC)[MIN_ISR].clone();

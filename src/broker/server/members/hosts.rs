@@ -113,7 +113,10 @@ impl AnonymousPeer {
     }
 
     pub(crate) fn is_on_cluster_host(&self, image: &Image) -> bool {
-        let has_address = |name| resolver::resolved_to(name, self.from.ip());
+        // Linux connects to all of 127.0.0.0/8, such as Debian's own host name, from 127.0.0.1.
+        let (from, to) = (self.from.ip().to_canonical(), self.to.ip().to_canonical());
+        let host = if from == Ipv4Addr::LOCALHOST && to.is_loopback() { to } else { from };
+        let has_address = |name| [from, host].iter().any(|ip| resolver::resolved_to(name, *ip));
         let is_known = self.is_known.load(Relaxed)
             || own_sockets::contains(self.from, self.to)
             || other_brokers(&*self.node, image).any(has_address);

@@ -254,7 +254,12 @@ impl Gate for Members {
         let directory_of = |id| voters.iter().find(|v| v.id == id).map(|v| v.directory_id);
         // A controller that joins a dynamic quorum learns the voters only from their leader.
         directory_of(self.controller.node_id).is_none()
-            || directory_of(node).is_some_and(|known| known.is_zero() || known == directory)
+            || match directory_of(node) {
+                Some(known) => known.is_zero() || known == directory,
+                // It may have become a voter while this node was down, in a cluster that was not
+                // secured then.
+                None => !self.image().topics().is_empty(),
+            }
     }
 
     fn knows(&self, node: NodeId, directory: Uuid) -> bool {

@@ -47,6 +47,7 @@ impl controller_server::Controller for ControllerService {
         &self,
         request: Request<pb::SubmitRequest>,
     ) -> Result<Response<pb::SubmitReply>, Status> {
+        crate::quorum::reject_presumed_voter(&request)?;
         self.controller.peer_check().check_cluster(request.metadata())?;
         let reply = respond(&self.controller, request.into_inner()).await;
         reply.map(Response::new).ok_or_else(|| Status::unimplemented("unknown command"))
@@ -58,6 +59,7 @@ impl controller_server::Controller for ControllerService {
         &self,
         request: Request<Streaming<pb::HeartbeatRequest>>,
     ) -> Result<Response<Replies>, Status> {
+        crate::quorum::reject_presumed_voter(&request)?;
         self.controller.peer_check().check_cluster(request.metadata())?;
         let line = Line {
             controller: self.controller.clone(),

@@ -59,6 +59,7 @@ impl observers_server::Observers for ObserverService {
         &self,
         request: Request<Streaming<pb::ObserverPosition>>,
     ) -> Result<Response<Observations>, Status> {
+        crate::quorum::reject_presumed_voter(&request)?;
         let visitor = self.peer_check.admit(request.metadata())?;
         let mut reports = request.into_inner();
         let first = reports.message().await?;

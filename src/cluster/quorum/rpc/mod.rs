@@ -12,4 +12,4 @@ pub(super) mod peer_check;
 pub(super) mod peers;
 pub(super) mod probe;
 pub(super) mod service;
-mod unknown_host;
+pub(super) mod unknown_host;

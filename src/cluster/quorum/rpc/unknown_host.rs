@@ -74,18 +74,14 @@ impl UnknownHost {
         }
     }
 
-    fn is_node(&self, meta: &MetadataMap, security: Security) -> bool {
+    /// Whether the caller names itself as a node for which `is_known` holds.
+    fn is_node(&self, meta: &MetadataMap, is_known: impl Fn(NodeId, Uuid) -> bool) -> bool {
         let text = |name| meta.get(name).and_then(|value| value.to_str().ok());
         let node = text(NODE_ID).and_then(|id| id.parse().ok()).map(NodeId);
         let directory = text(DIRECTORY_ID).and_then(|id| id.parse().ok());
 
-        let is_known = |(node, directory)| {
-            self.gate.knows(node, directory)
-                || (security == Security::Unknown && self.gate.may_be_voter(node, directory))
-        };
-
         // DescribeQuorum shows directory ids, so they must not override an authorizer's denial.
-        node.zip(directory).is_some_and(is_known)
+        node.zip(directory).is_some_and(|(node, directory)| is_known(node, directory))
             && self.gate.is_member(&Principal::anonymous(), self.from)
     }
 }
@@ -95,17 +91,21 @@ impl UnknownHost {
 pub(super) struct CallCheck(pub(super) Option<Arc<UnknownHost>>);
 
 impl Interceptor for CallCheck {
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let Some(peer) = &self.0 else { return Ok(request) };
         let security = if peer.is_provisional { peer.gate.security() } else { Security::Secured };
-        if security == Security::Open || peer.is_node(request.metadata(), security) {
+        let (gate, meta) = (&peer.gate, request.metadata());
+        if security == Security::Open || peer.is_node(meta, |node, dir| gate.knows(node, dir)) {
             peer.is_served.store(true, Relaxed);
             return Ok(request);
         }
         if security == Security::Unknown {
-            return Err(Status::unavailable(
-                "the controller has not caught up with the quorum yet",
-            ));
+            if !peer.is_node(meta, |node, dir| gate.may_be_voter(node, dir)) {
+                return Err(not_caught_up());
+            }
+            peer.is_served.store(true, Relaxed);
+            request.extensions_mut().insert(PresumedVoter);
+            return Ok(request);
         }
 
         if !peer.is_logged.swap(true, Relaxed) {
@@ -113,6 +113,23 @@ impl Interceptor for CallCheck {
         }
         Err(Status::permission_denied(explain(peer.from.ip())))
     }
+}
+
+/// Marks a call that is admitted only so that a quorum can form.
+#[derive(Debug, Clone, Copy)]
+struct PresumedVoter;
+
+fn not_caught_up() -> Status {
+    Status::unavailable(format!(
+        "the controller has not caught up with the quorum yet; if it cannot without this node, \
+         add this node's host to {} in its file",
+        ServerConfig::ALLOWED_HOSTS
+    ))
+}
+
+/// Keeps a presumed voter to Raft's calls. Others would give it the metadata, with its secrets.
+pub(crate) fn reject_presumed_voter<T>(request: &Request<T>) -> Result<(), Status> {
+    request.extensions().get::<PresumedVoter>().map_or(Ok(()), |_| Err(not_caught_up()))
 }
 
 pub(super) fn log_rejection(peer: IpAddr) {
@@ -127,4 +144,17 @@ fn explain(host: IpAddr) -> String {
          cluster; to admit it, add it to {key} in the controllers' files, or run vltava configs \
          --alter --broker-defaults --add-config '{key}=[{host}]'"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_presumed_voter_is_told_to_wait() {
+        let mut request = Request::new(());
+        assert!(reject_presumed_voter(&request).is_ok());
+        request.extensions_mut().insert(PresumedVoter);
+        assert_eq!(reject_presumed_voter(&request).unwrap_err().code(), tonic::Code::Unavailable);
+    }
 }
