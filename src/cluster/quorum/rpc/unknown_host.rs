@@ -22,7 +22,7 @@ use super::{
     network::{DIRECTORY_ID, NODE_ID},
 };
 use crate::{
-    base::{NodeId, Principal},
+    base::{NodeId, Principal, Uuid},
     config::ServerConfig,
     metadata::acls::ResourceKind,
     security::audit,
