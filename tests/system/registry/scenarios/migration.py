@@ -161,7 +161,11 @@ def mirror(lab: Lab) -> None:
     eventually("the copy", lambda: copy.api.versions() == source.api.versions())
     lab.responds("read-only with the topic", copy.api.post("orders-value", avro("z")), READ_ONLY, "promote")
     lab.equal("a known schema", copy.api.register("orders-value", avro("b")), highest)
-    lab.tool("mirror", "promote", "--bootstrap-server", copy.bootstrap, "--quiet", 0)
+    promote = ("mirror", "promote", "--bootstrap-server", copy.bootstrap, "--quiet", 0)
+    refusal = lab.tool(*promote, code=1)
+    lab.check("validation that only the source has is a difference", "schema.validation is true" in refusal, refusal)
+    lab.tool("topic", "alter", "orders", "-c", "confluent.value.schema.validation=true", "-b", copy.bootstrap)
+    lab.tool(*promote)
     continues(lab, copy, highest)
 
 
