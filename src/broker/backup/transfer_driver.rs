@@ -154,9 +154,7 @@ impl<'a> TierSink<'a> {
         finished.map_err(text)?;
 
         let now_ms = service.now().wall_ms;
-        if !(0..=now_ms).contains(&facts.newest_ms) {
-            facts.newest_ms = now_ms;
-        }
+        facts.newest_ms = self.replica.config.newest_ms_of_append(facts.newest_ms, now_ms);
         let expiration_ms = self.replica.config.producer_id_expiration_ms;
         facts.snapshot = self.producers.snapshot(now_ms, expiration_ms);
         let epochs = facts.epochs.clone();

@@ -117,7 +117,13 @@ pub(super) fn cover(all: &[Candidate], epochs: &[Epoch], offsets: Range<Offset>)
         let best = open.iter().max_by_key(|(c, end)| (c.described.event_timestamp_ms, *end, c.id));
         at = match (best, rest.peek()) {
             (Some((candidate, end)), _) => {
-                segments.push(candidate.entry(*end));
+                // A manifest lacks the time of the last append, which kept fresh records with old
+                // timestamps from expiring. The upload came after it.
+                let mut entry = candidate.entry(*end);
+                if let Some(summary) = &mut entry.summary {
+                    summary.newest_ms = candidate.described.event_timestamp_ms;
+                }
+                segments.push(entry);
                 *end
             }
             (None, Some((next, _))) => next.described.start_offset,

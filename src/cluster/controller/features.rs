@@ -245,7 +245,8 @@ impl CommandContext<'_> {
             return Some(why);
         }
         let brokers = self.image().brokers();
-        // A fenced broker can return only with 0.6.0 or later, which has these levels.
+        // A fenced broker, or a voter that has never started, can come only with 0.6.0 or later,
+        // which has these levels.
         let is_released = name == RECORDS_VERSION && level <= RECORDS_VERSION_POINTS;
         for b in
             brokers.iter().filter(|b| !(is_released && b.fenced && b.features.contains_key(name)))
@@ -264,6 +265,9 @@ impl CommandContext<'_> {
         let is_gone = |id| self.image().management().decommission(id).is_some_and(|d| d.is_done);
         for id in controllers.into_iter().filter(|id| *id != here && !is_gone(*id)) {
             let Some(c) = brokers.controller(id) else {
+                if is_released {
+                    continue;
+                }
                 return Some(format!(
                     "controller {id} has not registered, and may not support this feature"
                 ));

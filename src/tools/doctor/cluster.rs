@@ -236,7 +236,14 @@ async fn internal_topics(
     let keys = INTERNAL.map(|(_, key)| key);
     let factors = broker_configs(&mut client, broker.broker_id, &keys).await?;
 
-    let factor = |key: &str| factors.iter().find(|e| e.name == key)?.value.as_deref()?.parse().ok();
+    // A default fits any number of brokers, except the 3 of Apache Kafka and of 0.6.0.
+    let is_judged = |e: &&DescribeConfigsResourceResult| {
+        e.config_source != crate::config::ConfigSource::Default.code()
+            || e.value.as_deref() == Some("3")
+    };
+    let factor = |key: &str| {
+        factors.iter().filter(is_judged).find(|e| e.name == key)?.value.as_deref()?.parse().ok()
+    };
     Ok(not_to_be_made(names, registered, factor))
 }
 

@@ -96,7 +96,7 @@ fn of_versions(reports: &Reports) -> Vec<Finding> {
             Some(version) => by_version.entry(version).or_default().push(id),
             None => out.push(Finding::out_of_reach(
                 format_args!("the version of controller {id}"),
-                "it has not registered, which needs metadata.version 3.7-IV0",
+                "it has not registered: start it, or raise metadata.version to 3.7-IV0",
             )),
         }
     }

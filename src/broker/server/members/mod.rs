@@ -133,10 +133,12 @@ fn voter_hosts(controller: &Controller) -> Vec<String> {
 }
 
 /// A dedicated controller's own file need not show that its brokers are secured. It cannot know
-/// their hosts either, so it stays open while they join a new cluster, which has no topic yet.
+/// their hosts either, so it stays open while they join a new cluster: until it has a topic, or a
+/// request stores anything else, such as a password.
 fn is_secured(controller: &dyn Admin, image: &Image) -> bool {
+    let is_in_use = !image.topics().is_empty() || image.has_receipts();
     controller.settings().is_secured()
-        || (!image.topics().is_empty() && image.brokers().iter().any(|b| registered::is_secured(b)))
+        || (is_in_use && image.brokers().iter().any(|b| registered::is_secured(b)))
 }
 
 /// Whether `node` is a controller that would admit any host now.

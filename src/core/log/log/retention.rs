@@ -120,8 +120,7 @@ pub(super) fn newest_ms(
     let present = now_ms.saturating_add(retention_ms.min(CLOCK_SKEW_MAX_MS));
     let (timestamp, _) = segment.max_stamp(paths)?;
     if (TIMESTAMP_MIN_MS..=present).contains(&timestamp) {
-        // Local retention of a tiered log deletes only a copy.
-        let total_ms = config.tier.map_or(config.retention_ms, |tier| tier.retention_ms);
+        let total_ms = config.total_retention_ms();
         if total_ms < 0 {
             return Ok(timestamp);
         }
@@ -158,6 +157,23 @@ pub(super) fn newest_ms(
     }
     segment.appended_ms = Some(newest);
     Ok(newest)
+}
+
+impl LogConfig {
+    /// Local retention of a tiered log deletes only a copy.
+    fn total_retention_ms(&self) -> i64 {
+        self.tier.map_or(self.retention_ms, |tier| tier.retention_ms)
+    }
+
+    /// The time from which the age of a segment counts that is written straight to the bucket.
+    #[must_use]
+    pub fn newest_ms_of_append(&self, max_timestamp: i64, now_ms: i64) -> i64 {
+        match self.total_retention_ms() {
+            _ if !(TIMESTAMP_MIN_MS..=now_ms).contains(&max_timestamp) => now_ms,
+            ..0 => max_timestamp,
+            total_ms => max_timestamp.max(fresh_from(now_ms, total_ms, now_ms)),
+        }
+    }
 }
 
 /// The time from which `retention_ms` must count to end [`FRESH_MS`] after an append, at most.
