@@ -174,7 +174,7 @@ impl CommandContext<'_> {
         };
 
         // As at its creation, it does not inherit a minimum of 1 with three replicas.
-        let own = Some(new).filter(|_| new > old && self.inherited_min_isr() == Some(1));
+        let own = (new > old && self.inherited_min_isr() == Some(1)).then_some(new);
         if new < old {
             self.clear_elr_if_led(topic);
         }
