@@ -56,8 +56,8 @@ suggests the closest known key. These mistakes fail startup instead:
 - An unknown key that starts with `vltava.`, or a variable that nearly names one of those for TLS,
   JAAS, OAuth, anonymous access, encryption or a read-only bucket.
 - A misspelled key for the authorizer, client certificates, retention, replication or the rack, or
-  its topic config in its place, such as `retention.ms`, if the right key is not set and the value
-  would protect more than the one that applies.
+  its topic config in place of the right key, such as `retention.ms`, if the value would protect
+  more than the one that applies.
 - An unresolved placeholder in the passwords of PLAIN users, `delegation.token.secret.key` or
   `vltava.remote.storage.encryption.key`.
 

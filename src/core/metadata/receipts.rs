@@ -74,13 +74,6 @@ impl Receipts {
 }
 
 impl Image {
-    /// Whether any request has changed the metadata, other than the nodes' own registrations and
-    /// partition changes.
-    #[must_use]
-    pub fn has_receipts(&self) -> bool {
-        !self.receipts.replies.is_empty()
-    }
-
     /// The stored reply to a request.
     #[must_use]
     pub fn stored_reply(&self, request_id: Uuid) -> Option<&Bytes> {

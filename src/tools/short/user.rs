@@ -134,9 +134,7 @@ fn execute(Arguments { verb, connection }: Arguments) -> Result<ExitCode, AdminE
         }
         Verb::Delete { user } => {
             admin::run(delete(admin, &user))?;
-            Ok(print(&format!(
-                "Deleted user {user}. Its ACLs, quotas and open connections stay.\n"
-            )))
+            Ok(print(&format!("Deleted user {user}. Its ACLs and quotas stay.\n")))
         }
     }
 }

@@ -198,8 +198,7 @@ fn a_dedicated_controller_learns_from_its_brokers_that_the_cluster_is_secured() 
     controller.configure(&format!("controller.quorum.voters=1@127.0.0.1:{}\n", relay.port));
     controller.format(CLUSTER_ID, &[]);
     controller.start();
-    start_with_sasl(broker, relay.port, "");
-    broker.await_listening();
+    eventually("a cluster without brokers admits any host", || relay.is_served());
     let [mut grpc, mut kafka] = [HTTP2, API_VERSIONS].map(|greeting| {
         let mut early = TcpStream::connect((Ipv4Addr::LOCALHOST, relay.port)).unwrap();
         early.set_read_timeout(Some(Duration::from_secs(4))).unwrap();
@@ -207,7 +206,8 @@ fn a_dedicated_controller_learns_from_its_brokers_that_the_cluster_is_secured() 
         early.read_exact(&mut [0; 4]).unwrap();
         early
     });
-    as_admin(broker, &broker.address(), "topics --create --topic first").unwrap();
+    start_with_sasl(broker, relay.port, "");
+    broker.await_listening();
     kafka.write_all(API_VERSIONS).unwrap();
     for early in [&mut grpc, &mut kafka] {
         let end = early.read_to_end(&mut Vec::new());
@@ -217,7 +217,7 @@ fn a_dedicated_controller_learns_from_its_brokers_that_the_cluster_is_secured() 
     assert!(!relay.is_served());
     start_with_sasl(peer, relay.port, "");
     assert_rejected(peer);
-    as_admin(broker, &broker.address(), "topics --create --topic second").unwrap();
+    as_admin(broker, &broker.address(), "topics --create --topic first").unwrap();
 }
 
 #[test]

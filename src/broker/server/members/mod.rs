@@ -132,13 +132,10 @@ fn voter_hosts(controller: &Controller) -> Vec<String> {
     controller.handle.voters().into_iter().map(|voter| voter.host).collect()
 }
 
-/// A dedicated controller's own file need not show that its brokers are secured. It cannot know
-/// their hosts either, so it stays open while they join a new cluster: until it has a topic, or a
-/// request stores anything else, such as a password.
+/// A dedicated controller's own file need not show that its brokers are secured, so the first one
+/// tells it. Staying open for the others would also let in a peer that has no credentials.
 fn is_secured(controller: &dyn Admin, image: &Image) -> bool {
-    let is_in_use = !image.topics().is_empty() || image.has_receipts();
-    controller.settings().is_secured()
-        || (is_in_use && image.brokers().iter().any(|b| registered::is_secured(b)))
+    controller.settings().is_secured() || image.brokers().iter().any(|b| registered::is_secured(b))
 }
 
 /// Whether `node` is a controller that would admit any host now.

@@ -446,10 +446,14 @@ impl Loader {
         for (name, (Setting { value, origin }, key)) in self.mistaken {
             let base = split_listener_prefix(&name).1;
             let intended = format!("{}{key}", name.strip_suffix(base).unwrap_or_default());
-            let given = |key: &str| self.settings.get(key).map(|setting| setting.value.as_str());
-            if self.settings.contains_key(&intended)
-                || !protections::would_protect_more((base, &value), key, given)
-            {
+            let given = |wanted: &str| {
+                let own = self.settings.get(&intended).filter(|_| wanted == key);
+                own.or_else(|| self.settings.get(wanted)).map(|setting| setting.value.as_str())
+            };
+            // A misspelled line may have been meant to replace the right one, as in a sample file.
+            let is_replaced =
+                keys::topic_key(base).is_some() && self.settings.contains_key(&intended);
+            if is_replaced || !protections::would_protect_more((base, &value), key, given) {
                 continue;
             }
             let fix = match &origin {

@@ -47,6 +47,10 @@ pub(super) fn find_intended(name: &str) -> Option<&'static str> {
         (Some(topic), _) => topic.broker_key,
         (None, Some(_)) => None,
         (None, None) if unknown_unit(name).is_some() => Some("log.retention.ms"),
+        (None, None) if name.starts_with("ssl.client.auth") => Some("ssl.client.auth"),
+        (None, None) if ["authorizer", "authorizer.class", "authorizer.name"].contains(&name) => {
+            Some("authorizer.class.name")
+        }
         (None, None) => {
             keys::nearest(name).filter(|near| strsim::osa_distance(name, near) <= EDITS_MAX)
         }
@@ -154,6 +158,9 @@ mod tests {
         for (line, intended) in [
             ("authorizer.classname=a", "authorizer.class.name"),
             ("listener.name.a.ssl.client.auht=required", "listener.name.a.ssl.client.auth"),
+            ("authorizer.class=a", "authorizer.class.name"),
+            ("ssl.client.authentication=required", "ssl.client.auth"),
+            ("log.retention.hour=720\nlog.retention.hours=168", "log.retention.hours"),
             ("min.in.sync.replicas=3", "min.insync.replicas"),
             ("log.retention.hour=-1", "log.retention.hours"),
             ("log.retention.days=30", "log.retention.ms=2592000000"),
