@@ -207,7 +207,7 @@ fn a_dedicated_controller_learns_from_its_brokers_that_the_cluster_is_secured() 
         early
     });
     start_with_sasl(broker, relay.port, "");
-    broker.await_listening();
+    broker.await_log(REGISTERED);
     kafka.write_all(API_VERSIONS).unwrap();
     for early in [&mut grpc, &mut kafka] {
         let end = early.read_to_end(&mut Vec::new());
