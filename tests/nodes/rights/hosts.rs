@@ -142,6 +142,25 @@ fn another_host_reaches_the_controller_in_neither_protocol() {
 }
 
 #[test]
+fn the_shipped_file_with_sasl_rejects_another_host_too() {
+    let mut cluster = Cluster::unformatted(&[Roles::Both]);
+    let node = cluster.node_mut(1);
+    configure_sasl(node, node.controller, "");
+    let own = std::fs::read_to_string(node.config()).unwrap();
+    let shipped = std::fs::read_to_string("config/kraft/server.properties").unwrap();
+    let replaced = ["advertised.listeners=", "inter.broker.listener.name="];
+    let kept = shipped.lines().filter(|line| !replaced.iter().any(|key| line.starts_with(key)));
+    std::fs::write(node.config(), format!("{}\n{own}", kept.collect::<Vec<_>>().join("\n")))
+        .unwrap();
+    node.format(CLUSTER_ID, &[]);
+    node.start();
+    node.await_log(REGISTERED);
+
+    assert!(Relay::to(node.controller, 1).is_served());
+    assert!(!Relay::to(node.controller, 9).is_served());
+}
+
+#[test]
 fn the_images_entry_point_rejects_another_host_too() {
     let mut cluster = Cluster::unformatted(&[Roles::Both]);
     let node = cluster.node_mut(1);

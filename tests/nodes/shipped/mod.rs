@@ -1,4 +1,5 @@
 //! Are nodes safe when they start from the shipped files, or from the image's entry point?
 
+mod deletions;
 mod permissions;
 mod replicas;

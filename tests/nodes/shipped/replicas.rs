@@ -17,7 +17,7 @@ const OWN_KEYS: [&str; 5] =
 
 /// Where a node's configuration comes from.
 #[derive(Clone, Copy)]
-enum Source {
+pub(super) enum Source {
     /// The file in `config/kraft` for its roles.
     Files,
     /// `vltava container`, with a variable for each key of the usual guide.
@@ -68,7 +68,7 @@ impl Source {
         node.start_by(&mut command);
     }
 
-    fn start_all(self, cluster: &mut Cluster, more: &str) {
+    pub(super) fn start_all(self, cluster: &mut Cluster, more: &str) {
         self.configure(cluster, more);
         cluster.nodes.iter_mut().for_each(|node| self.start(node));
         cluster.await_brokers();

@@ -167,11 +167,25 @@ def disruptions(release: Release) -> Iterator[str]:
     release.wait_ready()
     yield f"a topic has three replicas and needs two; a lost volume loses none of {client.verify()} records"
 
-    restart_all(release, {"config": {"min.insync.replicas": 2}})
+    timers = {"log.retention.check.interval.ms": 200, "log.initial.task.delay.ms": 0}
+    restart_all(release, {"config": {"min.insync.replicas": 2, **timers}})
     release.admin("topics --create --topic pair --replication-factor 2")
     wait("the topic", lambda: "pair" in release.admin("topics --list"))
     assert "min.insync.replicas=2 " in release.admin("configs --describe --topic pair --all")
     yield "min.insync.replicas applies when it is added to config"
+
+    for name, options in (("pay.v1", ""), ("pay-v1", ""), ("brief", "--config retention.ms=1")):
+        release.admin(f"topics --create --topic {name} {options}")
+        wait("the topic", lambda: name in release.admin("topics --list").split())  # noqa: B023 - called within the iteration.
+        line = shlex.quote('{"value": "old", "timestamp": 1700000000000}')
+        code, output = release.pod(0).exec("bash", "-c", f"/chart/admin.sh produce {name} --format jsonl --keep timestamp <<< {line}")
+        assert code == 0, output
+    wait("a retention check", lambda: "brief:0:1" in release.admin("get-offsets --topic brief --time earliest"))
+    release.admin("topics --delete --topic pay.v1")
+    release.admin("undelete pay.v1")
+    for name in ("pay.v1", "pay-v1"):
+        assert "old" in release.admin(f"consume {name}"), name
+    yield "a fresh record with an old timestamp stays; a deletion takes only its topic, and can be undone"
 
     before = release.pods()
     release.kubectl("scale", f"statefulset/{release.name}", "--replicas=0")
