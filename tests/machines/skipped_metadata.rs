@@ -133,6 +133,36 @@ fn offsets(world: &mut World) -> Vec<String> {
 }
 
 #[test]
+fn offsets_follow_a_restored_topic_once_their_log_has_enough_replicas() {
+    let id = Uuid([3; 16]);
+    for is_loading in [true, false] {
+        let mut world = shard_with_readers(id);
+        let configs = Arc::default();
+        let (deleted_ms, expires_ms, is_default) = (1, 2, true);
+        let kept =
+            DeletedTopic { id, name: "t".into(), configs, deleted_ms, expires_ms, is_default };
+        world.metadata(&[
+            Record::Management(ManagementRecord::DeletedTopic(Arc::new(kept))),
+            Record::RemoveTopic { id },
+        ]);
+        world.call(Call::TopicsDeleted(vec![("t".into(), id)]));
+        world.metadata(&creation("u", id));
+        world.metadata(&[Record::Management(ManagementRecord::ForgetDeletedTopic(id))]);
+
+        world.refuse = Some(ErrorCode::NotEnoughReplicas);
+        match is_loading {
+            true => world.load(),
+            false => _ = world.call(Call::TopicsDeleted(Vec::new())),
+        }
+        assert!(offsets(&mut world).is_empty());
+
+        world.refuse = None;
+        world.advance(1000);
+        assert_eq!(offsets(&mut world), ["u@42"]);
+    }
+}
+
+#[test]
 fn a_topic_that_one_delta_restores_under_another_name_keeps_its_offsets_and_share_state() {
     let id = Uuid([3; 16]);
     let has_share_state =

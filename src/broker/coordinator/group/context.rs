@@ -45,6 +45,8 @@ impl GroupContext<'_> {
 pub(crate) enum AfterAppend {
     /// Nobody waits.
     Nothing,
+    /// Offsets follow their deleted or restored topics. If that fails, it is tried again.
+    FollowedTopics,
     /// These replies, or the error instead.
     Replies(Vec<(Token, Reply)>),
     /// The share coordinators can be sent the work of this number, and a heartbeat can get its

@@ -166,7 +166,10 @@ impl Machine for Shard {
         let armed = self.pending.iter().map(|p| p.deadline).filter(|at| *at != Mono::NEVER);
         let late = armed.take(2).min();
         let consumers = self.consumers.timers.next();
-        wake.into_iter().chain(late).chain([consumers]).fold(self.sweep_at, Mono::min)
+        wake.into_iter()
+            .chain(late)
+            .chain([consumers, self.follow_at])
+            .fold(self.sweep_at, Mono::min)
     }
 
     fn on_deadline(&mut self, now: Now, out: &mut Vec<Effect>) {
@@ -174,6 +177,9 @@ impl Machine for Shard {
             shard.classic_deadlines(ctx);
             shard.consumer_deadlines(ctx);
             shard.fail_pending(now.mono, ErrorCode::RequestTimedOut, ctx);
+            if shard.follow_at <= now.mono {
+                shard.follow_deleted_topics(ctx);
+            }
             if shard.sweep_at <= now.mono {
                 shard.sweep(ctx);
             }

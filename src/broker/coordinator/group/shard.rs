@@ -63,6 +63,8 @@ pub struct Shard {
     pub(super) wakes: BTreeSet<(Mono, Arc<str>)>,
     /// When to look for what has expired.
     pub(super) sweep_at: Mono,
+    /// When the offsets next try to follow their deleted or restored topics.
+    pub(super) follow_at: Mono,
     pub(super) log_starts: LogStarts,
     /// The strings of offsets that were read, while the shard is loaded.
     pub(super) names: Names,
@@ -118,6 +120,7 @@ impl Shard {
             pending: VecDeque::new(),
             wakes: BTreeSet::new(),
             sweep_at: Mono::NEVER,
+            follow_at: Mono::NEVER,
             log_starts: LogStarts::default(),
             names: Names::default(),
             changed_ms: BTreeMap::new(),
@@ -369,13 +372,19 @@ impl Shard {
     ) {
         let result = result.map_err(append_error);
         let name = match then {
-            AfterAppend::Nothing => return,
+            AfterAppend::FollowedTopics if result.is_err() => {
+                return self.follow_deleted_topics_later(ctx.now);
+            }
+            AfterAppend::Nothing | AfterAppend::FollowedTopics => return,
             AfterAppend::Replies(replies) => {
                 for (token, reply) in replies {
                     let reply = match result {
                         Ok(()) => reply,
                         Err(error) => {
                             self.mark_unsent(&reply);
+                            if matches!(reply, Reply::TopicsDeleted(_)) {
+                                self.follow_deleted_topics_later(ctx.now);
+                            }
                             reply.failed(error)
                         }
                     };

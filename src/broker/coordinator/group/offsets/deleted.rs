@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::commits::tombstone;
 use crate::{
-    base::{Now, Uuid},
+    base::{Mono, Now, Uuid},
     coordinator::group::{
         context::{AfterAppend, GroupContext},
         records::{OffsetAndMetadata, Record},
@@ -25,6 +25,8 @@ use crate::{
 };
 
 const PREFIX: &str = "deleted:";
+/// The pause after the offsets failed to follow their topics.
+const RETRY_MS: i64 = 1000;
 
 /// The name under which the offsets of the deleted topic `id` wait.
 #[must_use]
@@ -132,6 +134,7 @@ impl Shard {
 
     /// Catches up on what was deleted or restored while this shard had no coordinator.
     pub(crate) fn follow_deleted_topics(&mut self, ctx: &mut GroupContext<'_>) {
+        self.follow_at = Mono::NEVER;
         let mut records = self.topics_deleted(&[], ctx.now);
 
         // First, so that a restored offset replaces the tombstone of its key.
@@ -141,8 +144,13 @@ impl Shard {
         }
 
         if !records.is_empty() {
-            ctx.append(records, AfterAppend::Nothing);
+            ctx.append(records, AfterAppend::FollowedTopics);
         }
+    }
+
+    /// A new leader loads while it is alone in the ISR, and so below `min.insync.replicas`.
+    pub(crate) fn follow_deleted_topics_later(&mut self, now: Now) {
+        self.follow_at = self.follow_at.min(now.mono.after_ms(RETRY_MS));
     }
 
     /// The records that remove what groups have of topics that neither exist nor are kept.
