@@ -178,7 +178,7 @@ def disruptions(release: Release) -> Iterator[str]:
         release.admin(f"topics --create --topic {name} {options}")
         wait("the topic", lambda: name in release.admin("topics --list").split())  # noqa: B023 - called within the iteration.
         line = shlex.quote('{"value": "old", "timestamp": 1700000000000}')
-        code, output = release.pod(0).exec("bash", "-c", f"/chart/admin.sh produce {name} --format jsonl --keep timestamp <<< {line}")
+        code, output = release.pod(0).exec("/bin/bash", "-c", f"/chart/admin.sh produce {name} --format jsonl --keep timestamp <<< {line}")
         assert code == 0, output
     wait("a retention check", lambda: "brief:0:1" in release.admin("get-offsets --topic brief --time earliest"))
     release.admin("topics --delete --topic pay.v1")
