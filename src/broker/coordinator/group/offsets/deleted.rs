@@ -4,9 +4,9 @@
 //! of the old name starts without any, and compaction cannot overwrite them.
 //!
 //! A shard can miss a deletion, and its tombstones can fail to be written. So no response depends on
-//! them: [`is_of_another_topic`] hides an offset from a later topic of its name. A shard that loads
-//! also removes the offsets of topics that are gone, unless deletion is on hold, because recovered
-//! metadata can lack a topic that still exists.
+//! them: [`is_of_another_topic`] hides an offset from a later topic of its name. A shard that loads,
+//! or whose write has failed, catches up. It then also removes the offsets of topics that are gone,
+//! unless deletion is on hold, because recovered metadata can lack a topic that still exists.
 
 use std::{collections::BTreeSet, sync::Arc};
 
